@@ -56,7 +56,8 @@ func devCase(t *testing.T) daemonCase {
 func proxyCase(t *testing.T, flags ...string) daemonCase {
 	addr := testkit.FreeAddr(t)
 	return daemonCase{append([]string{
-		"fence", "proxy", "--no-authority", "http://" + testkit.FreeAddr(t), "--listen", addr, "--state-dir", t.TempDir(), "--rule", "PUT /{x} => {x}",
+		"fence", "proxy", "http://" + testkit.FreeAddr(t), "--no-authority", "--listen", addr, "--state-dir", t.TempDir(),
+		"--rule", "PUT /{x} => {x}",
 	}, flags...), addr}
 }
 
