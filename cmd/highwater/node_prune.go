@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -33,6 +35,7 @@ type nodePrune struct {
 	// The chart sets these through the environment.
 	CheckRestart string `enum:"no,upgrade,rollback" default:"no" help:"Helm hook: fail if a restart risks the quorum."`
 	BestEffort   bool   `help:"Helm hook: remove nodes even if a kept one is unhealthy, and only warn about failures. Removals still keep a quorum."`
+	OnlyIfExists string `hidden:"" placeholder:"FILE" help:"Helm hook: do nothing unless this file exists, which it does not before the first install."`
 }
 
 // Run removes the other nodes, one at a time. It can be repeated after a failure.
@@ -40,6 +43,10 @@ func (n *nodePrune) Run(ctx context.Context, c *client.Client, out *streams) err
 	keep := strings.Fields(strings.Join(n.Keep, " "))
 	if len(keep) == 0 {
 		return lease.BadRequest("--keep", "must name at least one node")
+	}
+	if _, err := os.Stat(n.OnlyIfExists); n.OnlyIfExists != "" && errors.Is(err, fs.ErrNotExist) {
+		out.note("nothing to check: this is the first install")
+		return nil
 	}
 	prune := n.prune
 	if n.BestEffort {

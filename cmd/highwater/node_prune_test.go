@@ -185,3 +185,19 @@ func TestBestEffortPruneRemovesWhatItCanAndNeverFails(t *testing.T) {
 		}
 	}
 }
+
+func TestPruneHookPassesBeforeTheFirstInstall(t *testing.T) {
+	t.Parallel()
+	asked := 0
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		asked++
+		fmt.Fprint(w, "{}")
+	}))
+	defer server.Close()
+	hook := []string{"node", "prune", "--keep=n1", "--check-restart=upgrade", "--endpoints", server.URL, "--only-if-exists"}
+	expect(t, exitDone, "first install", append(hook, t.TempDir()+"/members")...)
+	if asked != 0 {
+		t.Errorf("the hook sent %d requests before the first install, want none", asked)
+	}
+	expect(t, exitNoLeader, "no endpoint knows the current members", append(hook, t.TempDir())...)
+}
