@@ -34,6 +34,9 @@ func TestClientsAndKitsBehaveAlike(t *testing.T) {
 			"a job outlives its reservation":    jobOutlivesItsReservation,
 			"a waiter precedes a reserved job":  waiterPrecedesAReservedJob,
 			"a hold ends at its limit":          holdEndsAtItsLimit,
+			"a run repeats until it succeeds":   runRepeatsUntilItSucceeds,
+			"a run shares the records of lock":  runSharesTheRecordsOfLock,
+			"a run needs a name and a wait":     runNeedsANameAndAWait,
 			"a job names its own minimum hold":  jobNamesItsReservationsMinHold,
 		} {
 			d.t.Run(name, func(t *testing.T) { scenario(driver{t, d.cluster, d.perform}) })

@@ -23,6 +23,8 @@ import (
 //	progress   "progressed"
 //	leave      "done", once the hold has returned
 //	cancel     "cancelled", once a hold that has not been granted has returned (not for Python's blocking client)
+//	once       "started": like hold, but the block is the work of run_once, for which only granted and finish apply
+//	finish     "ran" or "skipped", once run_once has returned. With the name "failure", the work fails, and this is "failed"
 //	reserve    "held TOKEN"
 //	release    "released"
 //	get        "free" or "held TOKEN HOLDER METADATA"
@@ -40,6 +42,7 @@ type instruction struct {
 	TTLMS    int64           `json:"ttl_ms"`  // default: an hour
 	WaitMS   int64           `json:"wait_ms"` // -1 is unlimited
 	Metadata json.RawMessage `json:"metadata"`
+	Run      string          `json:"run"`
 	Count    int             `json:"count"`
 	Above    int64           `json:"above"`
 

@@ -22,11 +22,13 @@ type goDriver struct {
 	client  *client.Client
 	holds   map[string]func() (*client.Held, error)
 	cancels map[string]func()
+	runs    map[string]func(fail bool) (string, error)
 	last    *lease.Error // the latest error
 }
 
 func newGoDriver(t *testing.T, c *client.Client) goDriver {
-	return goDriver{t, c, map[string]func() (*client.Held, error){}, map[string]func(){}, new(lease.Error)}
+	return goDriver{t, c, map[string]func() (*client.Held, error){}, map[string]func(){},
+		map[string]func(bool) (string, error){}, new(lease.Error)}
 }
 
 func (d goDriver) perform(i instruction) string {
@@ -42,7 +44,7 @@ func (d goDriver) perform(i instruction) string {
 
 func (d goDriver) call(ctx context.Context, i instruction) (string, error) {
 	switch i.Op {
-	case "hold":
+	case "hold", "once":
 		r := lease.AcquireRequest{
 			Resource: i.Name, Holder: i.Holder, Metadata: i.Metadata,
 			Limit: i.Limit, MinHold: time.Duration(i.MinHoldMS) * time.Millisecond,
@@ -54,6 +56,10 @@ func (d goDriver) call(ctx context.Context, i instruction) (string, error) {
 		}
 		ctx, cancel := context.WithCancel(ctx)
 		d.cancels[i.ID] = cancel
+		if i.Op == "once" {
+			d.startRun(ctx, i, r)
+			return "started", nil
+		}
 		d.holds[i.ID] = sync.OnceValues(func() (*client.Held, error) { return d.client.Hold(ctx, r) })
 		go d.holds[i.ID]()
 		return "started", nil
@@ -61,6 +67,8 @@ func (d goDriver) call(ctx context.Context, i instruction) (string, error) {
 		d.cancels[i.ID]()
 		_, _ = d.holds[i.ID]()
 		return "cancelled", nil
+	case "finish":
+		return d.runs[i.ID](i.Name == "failure")
 	case "reserve":
 		grant, err := d.client.Acquire(ctx, lease.AcquireRequest{
 			Resource: i.Name, Holder: i.Holder, Metadata: i.Metadata, TTL: time.Duration(i.TTLMS) * time.Millisecond,
@@ -117,4 +125,25 @@ func (d goDriver) call(ctx context.Context, i instruction) (string, error) {
 		return "lost", nil
 	}
 	return "done", errors.Join(context.Cause(held.Context()), held.Close())
+}
+
+func (d goDriver) startRun(ctx context.Context, i instruction, r lease.AcquireRequest) {
+	failure, entered, outcome := errors.New("failed"), make(chan *client.Held, 1), make(chan error, 1)
+	returned := sync.OnceValues(func() (bool, error) {
+		defer close(entered)
+		return d.client.RunOnce(ctx, r, i.Run, func(held *client.Held) error { entered <- held; return <-outcome })
+	})
+	go returned()
+	d.holds[i.ID] = sync.OnceValues(func() (*client.Held, error) {
+		if held := <-entered; held != nil {
+			return held, nil
+		}
+		_, err := returned()
+		return nil, cmp.Or(err, errors.New("skipped"))
+	})
+	d.runs[i.ID] = func(fail bool) (string, error) {
+		outcome <- map[bool]error{true: failure}[fail]
+		ran, err := returned()
+		return map[bool]string{true: "ran", false: "skipped"}[ran], err
+	}
 }

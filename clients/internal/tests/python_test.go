@@ -68,7 +68,8 @@ func TestPythonStrictModeRefusesWhatItCannotKnow(t *testing.T) {
 
 func TestPythonServicesKeepTheirBehaviour(t *testing.T) {
 	t.Parallel()
-	unittest(t, pythonDatabases(t), "test_bystanders", "test_lingering", "test_libraries", "test_reservations", "test_readers")
+	unittest(t, pythonDatabases(t), "test_bystanders", "test_lingering", "test_libraries", "test_reservations", "test_readers",
+		"test_once")
 }
 
 func TestPythonKeepsWhatSQLiteStatementsDo(t *testing.T) {

@@ -65,7 +65,39 @@ class Hold:
                 await asyncio.shield(asyncio.wrap_future(self.leave))
 
 
-holds: dict[object, Hold] = {}
+class Run:
+    """A call of run_once, whose work raises or returns when `leave` is set."""
+
+    def __init__(self, command):
+        self.lease, self.leave, self.left = Future(), Future(), Future()
+        threading.Thread(target=self.run, args=[command], daemon=True).start()
+
+    def run(self, command):
+        try:
+            ran = call(client.run_once(
+                command["name"], command["run"], self.work_async if asynchronous else self.work,
+                holder=command["holder"], ttl=command["ttl_ms"] / 1000,
+                wait=math.inf if command["wait_ms"] < 0 else command["wait_ms"] / 1000,
+            ))
+            self.left.set_result("ran" if ran else "skipped")
+        except InterruptedError:
+            self.left.set_result("failed")
+        except highwater.HighwaterError as error:
+            self.left.set_exception(error)
+        if not self.lease.done():
+            self.lease.set_exception(self.left.exception() or highwater.HighwaterError("skipped"))
+
+    def work(self, lease):
+        self.lease.set_result(lease)
+        self.leave.result()
+
+    async def work_async(self, lease):
+        self.lease.set_result(lease)
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.shield(asyncio.wrap_future(self.leave))
+
+
+holds: dict[object, Any] = {}
 problem: dict[str, Any] = {}  # of the latest error
 
 
@@ -94,6 +126,13 @@ def perform(command: dict[str, Any]) -> str:
             loop.call_soon_threadsafe(holds[key].task.cancel)
             holds[key].left.result()
             return "cancelled"
+        case "once":
+            holds[key] = Run(command)
+            return "started"
+        case "finish":
+            leave = holds[key].leave
+            leave.set_exception(InterruptedError()) if name == "failure" else leave.set_result(None)
+            return holds[key].left.result()
         case "reserve":
             terms = {"holder": command["holder"], "ttl": command["ttl_ms"] / 1000, "metadata": command["metadata"]}
             return f"held {call(client.reserve(name, **terms))}"

@@ -12,6 +12,7 @@ import { Fetcher } from "./fetch.js";
 import { type Request, Transport } from "./http.js";
 import { Key } from "./key.js";
 import { Lease } from "./lease.js";
+import { Run } from "./once.js";
 import { nextBackoff } from "./policy.js";
 import { Renewer } from "./renewer.js";
 import { type Guard, seal, validateGuard } from "./seal.js";
@@ -54,6 +55,12 @@ export interface LeaseOptions extends RequestOptions {
    * job hangs. Default: 0, no limit.
    */
   maxHoldMs?: number;
+}
+
+/** The options of {@link Client.runOnce}. */
+export interface RunOptions extends Omit<LeaseOptions, "limit" | "minHoldMs" | "replacing"> {
+  /** How long this host stands by to take over: up to 24 h, or Infinity. It must cover the other hosts' attempts. */
+  waitMs: number;
 }
 
 /** The options of {@link Client.reserve}. */
@@ -158,6 +165,31 @@ export class Client {
         await pause(Math.min(backoffMs, limit.leftMs()), signal);
         waits = limit.leftMs() > 0;
       }
+    } finally {
+      this.endCall(signal);
+    }
+  }
+
+  /**
+   * Calls `work` under a lease, unless the run has already succeeded, and returns whether it was called.
+   *
+   * Every host calls this with the same `run`, such as today's date. They take turns for up to `waitMs`, until `work`
+   * resolves on one of them before its `lease.signal` aborts. That leaves the lease `NAME/.done/RUN` for 24 hours, as
+   * `highwater lock --once` does. If the success cannot be recorded, a warning is emitted, and another host may repeat
+   * the run. The other errors are those of {@link Client.withLease}.
+   *
+   * @throws `LeaseHeld` if the wait ran out, and no host has succeeded yet.
+   */
+  async runOnce(name: string, run: string, options: RunOptions, work: (lease: Lease) => unknown): Promise<boolean> {
+    validate.options(options, ["ttlMs", "waitMs", "holder", "metadata", "maxHoldMs", "seal", "signal"]);
+    validate.work(work);
+    const { resource } = acquisition(name, options), signal = this.beginCall(options.signal);
+    try {
+      return await new Run({
+        hold: (waitMs, block) => this.withLease(name, { ...options, waitMs }, block),
+        send: (request) => this.send(request, options),
+        signal,
+      }, resource, run, options.waitMs).complete(work);
     } finally {
       this.endCall(signal);
     }

@@ -29,6 +29,21 @@ const operations = {
     holds.set(id, hold);
     return "started";
   },
+  once({ id, name, run, holder, ttl_ms: ttlMs, wait_ms: waitMs }) {
+    const entered = Promise.withResolvers(), left = Promise.withResolvers();
+    const returned = client.runOnce(name, run, { holder, ttlMs, waitMs: waitMs < 0 ? Infinity : waitMs }, async (lease) => {
+      entered.resolve(lease);
+      if (await left.promise === "failure") throw new RangeError();
+    }).then((ran) => ran ? "ran" : "skipped", (error) => error instanceof RangeError ? "failed" : Promise.reject(error));
+    returned.then((outcome) => entered.reject(new Error(outcome)), entered.reject);
+    entered.promise.catch(() => {}); // reported by "granted"
+    holds.set(id, { entered: entered.promise, leave: left.resolve, returned });
+    return "started";
+  },
+  finish({ id, name }) {
+    holds.get(id).leave(name);
+    return holds.get(id).returned;
+  },
   granted: async ({ id }) => `held ${(await holds.get(id).entered).token}`,
   async slot({ id }) {
     const { slot, resource } = await holds.get(id).entered;

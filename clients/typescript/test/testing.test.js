@@ -98,3 +98,11 @@ for (const [type, load] of Object.entries({ commonjs: "require", module: "await 
     assert.match(execFileSync(process.execPath, [`--input-type=${type}`, "-e", script], options), /true/);
   });
 }
+
+test("work that was told to stop is no success of its run", async () => {
+  const client = new TestClient(), stop = new AbortController();
+  const stopped = client.runOnce("a", "today", { waitMs: 60000, signal: stop.signal }, () => stop.abort());
+  await assert.rejects(stopped, { name: "AbortError" });
+  await assert.rejects(client.runOnce("a", "today", { waitMs: 60000, minHoldMs: 1 }, assert.fail), /minHoldMs/);
+  assert.equal(await client.runOnce("a", "today", { waitMs: 60000 }, () => undefined), true);
+});

@@ -4,13 +4,14 @@ import asyncio
 import os
 import sys
 import weakref
-from collections.abc import AsyncIterator, Callable, Hashable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterable, Iterator, Mapping
+from functools import partial
 from typing import Any, Self
 
-from . import _arguments, _imports, _seal, _sequences
+from . import _arguments, _imports, _once, _seal, _sequences
 from ._arguments import Duration
 from ._errors import HighwaterError, LeaseLost
-from ._holding.hold import Hold
+from ._holding.hold import Hold, finish
 from ._holding.lease import AsyncLease, BaseLease, Lease
 from ._holding.lingering import settle
 from ._holding.runtime import Runtime
@@ -207,13 +208,33 @@ class Client(_BaseClient):
             lease = background.complete(self._acquire(hold, seal, None))
             yield lease
             if not hold.inherited:
-                hold.finish(lease)
+                finish(self._runtime(), lease)
         finally:
             if not hold.inherited and not sys.is_finalizing():
                 closing = hold.close()
                 # The garbage collector can end an abandoned block on the background thread, which must not wait.
                 if not background.is_current_thread():
                     self._log_release(hold.resource, closing.result())
+
+    def run_once(
+        self, resource: str, run: str, work: Callable[[Lease], object], *, wait: Duration, ttl: Duration = 15,
+        holder: str | None = None, metadata: Mapping[str, Any] | None = None, seal: object = None,
+        max_hold: Duration | None = None,
+    ) -> bool:
+        """Call `work` with a lease, unless the run has already succeeded. Return whether it was called.
+
+        Every host calls this with the same `run`, such as today's date. They take turns for up to `wait`, until `work`
+        returns on one of them, so it must raise unless it has completed and committed. That leaves the lease
+        `RESOURCE/.done/RUN` for 24 hours, as `highwater lock --once` does. If the success cannot be recorded, a warning
+        is logged, and another host may repeat the run. The other arguments and errors are those of `hold`.
+
+        Raises:
+            LeaseHeld: The wait ran out, and no host has succeeded yet.
+            LeaseLost: The lease was lost before `work` returned.
+        """
+        hold = partial(self.hold, resource, ttl=ttl, holder=holder, metadata=metadata, seal=seal, max_hold=max_hold)
+        turn = _once.Run(resource, run, wait, self._runtime(), self._send, None)
+        return self._logged(background.complete(turn.complete(hold, work)))
 
     def reserve(
         self, resource: str, *, ttl: Duration, holder: str | None = None, metadata: Mapping[str, Any] | None = None,
@@ -313,11 +334,24 @@ class AsyncClient(_BaseClient):
                 if not block.expired():
                     raise
             if not hold.inherited:
-                hold.finish(lease)
+                finish(self._runtime(), lease)
         finally:
             inside = False
             if not hold.inherited:
                 self._log_release(hold.resource, await hold.close().complete())
+
+    async def run_once(
+        self, resource: str, run: str, work: Callable[[AsyncLease], Awaitable[object]], *, wait: Duration,
+        ttl: Duration = 15, holder: str | None = None, metadata: Mapping[str, Any] | None = None, seal: object = None,
+        max_hold: Duration | None = None,
+    ) -> bool:
+        """Await `work` under a lease, unless the run has already succeeded, with the rules of `Client.run_once`.
+
+        Work that was cancelled has not succeeded, even if it returns.
+        """
+        hold = partial(self.hold, resource, ttl=ttl, holder=holder, metadata=metadata, seal=seal, max_hold=max_hold)
+        turn = _once.Run(resource, run, wait, self._runtime(), self._send, asyncio.current_task())
+        return self._logged(await turn.complete(hold, work))
 
     async def reserve(
         self, resource: str, *, ttl: Duration, holder: str | None = None, metadata: Mapping[str, Any] | None = None,

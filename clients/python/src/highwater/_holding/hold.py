@@ -30,6 +30,21 @@ CLOSED_TIMEOUT = 1.0  # the same, once the client is closed
 PAUSE = 0.05  # before queueing again, and between tries of a busy guard
 
 
+def finish(runtime: Runtime, lease: BaseLease) -> None:
+    """Raise if the block has ended normally, but its lease or its fenced writes are lost."""
+    try:
+        lease.check()
+    except LeaseLost as error:
+        if lease._commit_note:  # a new list, because the copies of an error share their notes
+            error.__notes__ = [*getattr(error, "__notes__", ()), lease._commit_note]
+        raise
+    transactions, lease._claims.transactions = lease._claims.transactions, lease._claims.open()
+    for each in transactions:
+        if (loss := each.loss(lease.resource)) and loss[0] == logging.ERROR:
+            raise BadRequest(loss[1])
+    report_losses(runtime, lease, transactions)
+
+
 class Hold[L: BaseLease]:
     """Its coroutines run on the background thread. Call close however acquire ends, or to cancel it.
 
@@ -90,20 +105,6 @@ class Hold[L: BaseLease]:
         if now() + pause > max(self._deadline, self._granted_at + self._timeout):
             raise busy
         return pause
-
-    def finish(self, lease: L) -> None:
-        """Raise if the block has ended normally, but its lease or its fenced writes are lost."""
-        try:
-            lease.check()
-        except LeaseLost as error:
-            if lease._commit_note:  # a new list, because the copies of an error share their notes
-                error.__notes__ = [*getattr(error, "__notes__", ()), lease._commit_note]
-            raise
-        transactions, lease._claims.transactions = lease._claims.transactions, lease._claims.open()
-        for each in transactions:
-            if (loss := each.loss(lease.resource)) and loss[0] == logging.ERROR:
-                raise BadRequest(loss[1])
-        report_losses(self._runtime, lease, transactions)
 
     def detach(self, lease: L) -> int:
         """Stop renewing the lease, and return its token. Call this instead of close, which would release it."""

@@ -42,6 +42,28 @@ public interface Client extends AutoCloseable {
     }
   }
 
+  /**
+   * Calls the work under a lease, unless the run has already succeeded, and returns whether it was
+   * called.
+   *
+   * <p>Every host calls this with the same run. They take turns until the work returns on one of
+   * them, with its lease held and its thread not interrupted. That leaves the lease {@code
+   * NAME/.done/RUN} for 24 hours, as {@code highwater lock --once} does. If the success cannot be
+   * recorded, a warning is logged, and another host may repeat the run.
+   *
+   * @param run the name of this run, such as today's date
+   * @param options with a wait that covers the other hosts' attempts, and without a minimum hold, a
+   *     limit or a reservation
+   * @throws LeaseHeldException if the wait ran out, and no host has succeeded yet
+   * @throws LeaseLostException if the lease was lost before the work returned
+   * @throws UnsupportedOperationException in your own implementation of this interface, unless it
+   *     overrides this method
+   */
+  default <E extends Exception> boolean runOnce(
+      String name, String run, HoldOptions options, LeasedWork<E> work) throws E {
+    throw new UnsupportedOperationException(getClass().getName() + " must override runOnce");
+  }
+
   /** Like {@link #reserve(String, Duration, String, Map)}, with the client's holder name. */
   default long reserve(String name, Duration ttl) {
     return reserve(name, ttl, null, Map.of());

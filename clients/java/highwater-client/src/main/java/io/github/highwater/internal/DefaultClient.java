@@ -5,6 +5,7 @@ import io.github.highwater.HighwaterException;
 import io.github.highwater.HoldOptions;
 import io.github.highwater.LeaseInfo;
 import io.github.highwater.LeaseLostException;
+import io.github.highwater.LeasedWork;
 import io.github.highwater.Range;
 import java.time.Duration;
 import java.util.List;
@@ -51,6 +52,12 @@ public final class DefaultClient implements Client {
     } finally {
       context.callers().leave();
     }
+  }
+
+  @Override
+  public <E extends Exception> boolean runOnce(
+      String name, String run, HoldOptions options, LeasedWork<E> work) throws E {
+    return new Run(this, name, run, options).complete(this::hold, work);
   }
 
   @Override

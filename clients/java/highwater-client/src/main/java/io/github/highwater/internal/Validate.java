@@ -22,8 +22,9 @@ public final class Validate {
   /** The most slots of a pool. */
   public static final int MAX_LIMIT = 1024;
 
+  static final int MAX_NAME = 512;
+
   private static final long MAX_TOKEN = 999_999_999_999_999L;
-  private static final int MAX_NAME = 512;
   private static final int MAX_POOL_NAME = MAX_NAME - "/1023".length();
   private static final int MAX_METADATA = 4096;
   private static final int MAX_DEPTH = 32;

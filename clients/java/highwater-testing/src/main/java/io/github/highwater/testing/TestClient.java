@@ -6,6 +6,7 @@ import io.github.highwater.HighwaterException;
 import io.github.highwater.HoldOptions;
 import io.github.highwater.Lease;
 import io.github.highwater.LeaseInfo;
+import io.github.highwater.LeasedWork;
 import io.github.highwater.Range;
 import io.github.highwater.internal.Api;
 import io.github.highwater.internal.Context;
@@ -16,6 +17,7 @@ import io.github.highwater.internal.Json;
 import io.github.highwater.internal.Problem;
 import io.github.highwater.internal.Promise;
 import io.github.highwater.internal.Result;
+import io.github.highwater.internal.Run;
 import io.github.highwater.internal.Stopwatch;
 import io.github.highwater.internal.Validate;
 import java.time.Duration;
@@ -114,6 +116,12 @@ public final class TestClient implements Client {
       }
     });
     return lease;
+  }
+
+  @Override
+  public <E extends Exception> boolean runOnce(
+      String name, String run, HoldOptions options, LeasedWork<E> work) throws E {
+    return new Run(client, name, run, options).complete(this::hold, work);
   }
 
   @Override

@@ -7,10 +7,12 @@ import io.github.highwater.HighwaterException;
 import io.github.highwater.HoldOptions;
 import io.github.highwater.Lease;
 import io.github.highwater.LeaseInfo;
+import io.github.highwater.LeasedWork;
 import io.github.highwater.Names;
 import io.github.highwater.Range;
 import io.github.highwater.internal.Json;
 import java.io.BufferedReader;
+import java.io.IOException;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.time.Duration;
@@ -18,6 +20,7 @@ import java.util.HashMap;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.function.Function;
 
 /** The behaviour driver. clients/internal/tests/driver_test.go describes its protocol. */
 public final class Driver {
@@ -26,6 +29,7 @@ public final class Driver {
   private final Client client;
   private final Map<String, CompletableFuture<Lease>> holds = new HashMap<>();
   private final Map<String, Thread> threads = new HashMap<>();
+  private final Map<String, Function<String, String>> runs = new HashMap<>();
   private Map<String, Object> problem = Map.of();
 
   private Driver(Client client) {
@@ -105,6 +109,11 @@ public final class Driver {
         threads.get(id).interrupt();
         yield hold.handle((lease, error) -> "cancelled").join();
       }
+      case "once" -> {
+        startRun(id, name, instruction);
+        yield "started";
+      }
+      case "finish" -> runs.get(id).apply(name);
       case "reserve" -> {
         Duration ttl = Duration.ofMillis(Json.integer(instruction, "ttl_ms"));
         String holder = Json.string(instruction, "holder");
@@ -146,6 +155,40 @@ public final class Driver {
             .holder(Json.string(instruction, "holder"))
             .minHold(Duration.ofMillis(Json.integer(instruction, "min_hold_ms")))
             .metadata(Json.object(instruction.get("metadata"))));
+  }
+
+  private void startRun(String id, String name, Map<String, Object> instruction) {
+    var entered = new CompletableFuture<Lease>();
+    var outcome = new CompletableFuture<String>();
+    LeasedWork<IOException> work =
+        lease -> {
+          entered.complete(lease);
+          if (outcome.join().equals("failure")) {
+            throw new IOException();
+          }
+        };
+    CompletableFuture<String> returned =
+        CompletableFuture.supplyAsync(
+            () -> runOnce(name, instruction, work), task -> new Thread(task).start());
+    var _ =
+        returned.whenComplete((result, error) ->
+            entered.completeExceptionally(error == null ? new IOException(result) : error));
+    holds.put(id, entered);
+    runs.put(
+        id,
+        how -> {
+          outcome.complete(how);
+          return returned.join();
+        });
+  }
+
+  private String runOnce(String name, Map<String, Object> fields, LeasedWork<IOException> work) {
+    HoldOptions options = timing(fields).holder(Json.string(fields, "holder"));
+    try {
+      return client.runOnce(name, Json.string(fields, "run"), options, work) ? "ran" : "skipped";
+    } catch (IOException e) {
+      return "failed";
+    }
   }
 
   private static String held(LeaseInfo info) {

@@ -57,6 +57,17 @@ class LeaseTest {
   }
 
   @Test
+  void interruptedWorkIsNoSuccessOfItsRun() {
+    HoldOptions options = HoldOptions.waiting(Duration.ofMinutes(1));
+    assertThrows(
+        CancelledException.class,
+        () -> client.runOnce("a", "today", options, lease -> Thread.currentThread().interrupt()));
+    assertTrue(Thread.interrupted());
+    assertTrue(client.runOnce("a", "today", options, Lease::check));
+    assertFalse(client.runOnce("a", "today", options, Lease::check));
+  }
+
+  @Test
   void limitThatPassesDuringTheSealIsNotFollowedByAnotherWait() {
     Sealer stuck =
         (lease, limit) -> {

@@ -1,0 +1,12 @@
+package io.github.highwater;
+
+/**
+ * The work of {@link Client#runOnce}.
+ *
+ * @param <E> its checked exception, if any
+ */
+@FunctionalInterface
+public interface LeasedWork<E extends Exception> {
+  /** Returns once the work is complete and committed, and throws otherwise. */
+  void run(Lease lease) throws E;
+}

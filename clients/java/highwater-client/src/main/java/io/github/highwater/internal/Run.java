@@ -1,0 +1,187 @@
+package io.github.highwater.internal;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import io.github.highwater.HighwaterException;
+import io.github.highwater.HoldOptions;
+import io.github.highwater.Lease;
+import io.github.highwater.LeaseHeldException;
+import io.github.highwater.LeaseLostException;
+import io.github.highwater.LeasedWork;
+import io.github.highwater.OutcomeUnknownException;
+import io.github.highwater.UnavailableException;
+import io.github.highwater.internal.net.Loop;
+import io.github.highwater.internal.policy.Schedule;
+import java.time.Duration;
+import java.util.Objects;
+import java.util.function.BiFunction;
+import java.util.regex.Pattern;
+
+/**
+ * One host's turn at a named run, whose records are shared with {@code highwater lock --once}. Only
+ * a completed run leaves a record, so a lost record costs an extra run and nothing else.
+ */
+public final class Run {
+  private static final double PATIENCE_MS = 300_000; // the least that a success waits for a node
+  private static final double PAUSE_MS = 100;
+  private static final String INFIX = "/.done/";
+
+  // It excludes what a shell should have expanded, which would be the same in every period.
+  private static final Pattern NAME = Pattern.compile("[0-9A-Za-z][0-9A-Za-z._:+-]*");
+
+  private final DefaultClient client;
+  private final String resource;
+  private final String record;
+  private final HoldOptions options;
+  private final double waitMs;
+  private final double began = Loop.now();
+
+  public Run(DefaultClient client, String resource, String run, HoldOptions options) {
+    Validate.name("resource", resource);
+    this.client = client;
+    this.resource = resource;
+    this.options = options;
+    record = resource + INFIX + run;
+    waitMs = options.maxWait().map(wait -> (double) wait.toMillis()).orElse(Schedule.NEVER);
+    if (!NAME.matcher(Objects.requireNonNull(run, "run")).matches()) {
+      throw new IllegalArgumentException(
+          "run must be a name such as 2027-01-08, which begins with a letter or digit and has only"
+              + " those and . _ : + -, not "
+              + Json.format(run));
+    }
+    if (record.getBytes(UTF_8).length > Validate.MAX_NAME) {
+      int longest = Validate.MAX_NAME - INFIX.length();
+      throw new IllegalArgumentException(
+          "run must be at most " + longest + " bytes long together with the resource");
+    }
+    if (waitMs == 0) {
+      throw new IllegalArgumentException(
+          "wait is required: it is the time for which this host stands by to take over");
+    }
+    if (!options.minHold().isZero() || options.limit() > 0 || options.replacing().isPresent()) {
+      throw new IllegalArgumentException("run cannot be combined with minHold, limit or replacing");
+    }
+  }
+
+  /** Reports whether the work was called. */
+  public <E extends Exception> boolean complete(
+      BiFunction<String, HoldOptions, Lease> hold, LeasedWork<E> work) throws E {
+    Objects.requireNonNull(work, "work");
+    Lease lease = holdUnlessDone(hold);
+    if (lease == null) {
+      return false;
+    }
+    try {
+      work.run(lease);
+      lease.check();
+      client.context.callers().checkCancelled(); // after an interrupt, it may have stopped early
+      record(lease.holder()); // before the release, so that the next host finds it
+      return true;
+    } finally {
+      lease.release();
+    }
+  }
+
+  /** Returns a lease under which the run has no record, or null if it has one. */
+  private Lease holdUnlessDone(BiFunction<String, HoldOptions, Lease> hold) {
+    if (isKnownToBeDone()) {
+      return null;
+    }
+    while (true) {
+      Lease lease;
+      try {
+        lease = hold.apply(resource, withRestOfWait());
+      } catch (LeaseHeldException e) {
+        if (isKnownToBeDone()) { // the holder may be a later run
+          return null;
+        }
+        throw e;
+      }
+      boolean usable = false;
+      try {
+        if (hasRecord()) {
+          return null;
+        }
+        lease.check();
+        usable = true;
+        return lease;
+      } catch (LeaseLostException | UnavailableException | OutcomeUnknownException e) {
+        if (leftMs() == 0) {
+          throw new UnavailableException(
+              "the lease on " + resource + " ended before it could be used", e);
+        }
+      } finally {
+        if (!usable) {
+          lease.release();
+        }
+      }
+    }
+  }
+
+  private double leftMs() {
+    return Math.max(waitMs - Math.floor(Loop.now() - began), 0);
+  }
+
+  private HoldOptions withRestOfWait() {
+    if (options.maxWait().isEmpty()) {
+      return options;
+    }
+    HoldOptions rest =
+        HoldOptions.waiting(Duration.ofMillis((long) leftMs()))
+            .ttl(options.ttl())
+            .maxHold(options.maxHold())
+            .metadata(options.metadata());
+    rest = options.holder().map(rest::holder).orElse(rest);
+    return options.sealer().map(rest::seal).orElse(rest);
+  }
+
+  private boolean isKnownToBeDone() {
+    try {
+      return hasRecord();
+    } catch (UnavailableException | OutcomeUnknownException e) {
+      return false;
+    }
+  }
+
+  /** A restore ends a record, and blocks its name. That counts, because no host could record. */
+  private boolean hasRecord() {
+    try {
+      client.call(Api.get(record), client.timeoutMs);
+      return true;
+    } catch (HighwaterException e) {
+      if (!e.code().equals("not-held")) {
+        throw e;
+      }
+      return Json.string(e.problem(), "reason").equals("min-hold");
+    }
+  }
+
+  private void record(String holder) {
+    HoldOptions terms = HoldOptions.noWait().holder(holder).ttl(Duration.ofMillis(Validate.MAX_MS));
+    try {
+      acquireDespiteAnOutage(terms);
+    } catch (HighwaterException e) {
+      // A held name means another success, or an attempt without a response.
+      if (!(e instanceof LeaseHeldException)) {
+        String message = "cannot record " + record + ", so another host may repeat the run";
+        client.context.threads().warn(message, e);
+      }
+    }
+  }
+
+  /** Retries for as long as other hosts may be waiting. */
+  private void acquireDespiteAnOutage(HoldOptions terms) {
+    double deadline = Loop.now() + Math.max(leftMs(), PATIENCE_MS);
+    while (true) {
+      try {
+        client.call(Api.acquire(record, terms, 0), client.timeoutMs);
+        return;
+      } catch (UnavailableException | OutcomeUnknownException e) {
+        if (Loop.now() > deadline) {
+          throw e;
+        }
+        client.context.callers().sleep(PAUSE_MS);
+      }
+    }
+  }
+}

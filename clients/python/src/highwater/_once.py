@@ -1,0 +1,136 @@
+"""Named runs, whose records are shared with `highwater lock --once`.
+
+Only a completed run leaves a record, so a lost record costs an extra run and nothing else.
+"""
+
+import asyncio
+import inspect
+import re
+from collections.abc import AsyncIterator, Callable, Coroutine
+from contextlib import asynccontextmanager, suppress
+from typing import Any
+
+from . import _arguments
+from ._errors import BadRequest, HighwaterError, LeaseHeld, LeaseLost, Unavailable
+from ._holding.hold import finish
+from ._holding.lease import BaseLease
+from ._holding.runtime import Runtime
+from ._system.background import Job
+from ._system.events import log
+from ._system.native import now
+from ._transport import api
+from ._transport.http import Request
+
+KEEP = 86_400  # seconds for which a record lasts
+PATIENCE = 300  # the least time for which a success waits for the cluster
+PAUSE = 0.1
+
+# It excludes what a shell should have expanded, because that name would be the same in every period.
+_NAME = re.compile(r"[0-9A-Za-z][0-9A-Za-z._:+-]*")
+
+
+class Run:
+    """One host's turn at a run. Without a task, its coroutines block instead of suspending."""
+
+    def __init__(
+        self, resource: str, run: str, wait: _arguments.Duration, runtime: Runtime,
+        send: Callable[[Request[Any]], Coroutine[Any, Any, Any]], task: asyncio.Task[Any] | None,
+    ) -> None:
+        self._name = f"{_arguments.name('resource', resource)}/.done/{_arguments.string('run', run)}"
+        if not _NAME.fullmatch(run):
+            raise BadRequest(
+                "run must be a name such as 2027-01-08, which begins with a letter or digit and has only those and "
+                f". _ : + -, not {run!r}"
+            )
+        if len(self._name.encode()) > _arguments.MAX_NAME:
+            longest = _arguments.MAX_NAME - len("/.done/")
+            raise BadRequest(f"run must be at most {longest} bytes long together with the resource")
+        if not (seconds := _arguments.wait(wait)):
+            raise BadRequest("wait must be above 0: it is the time for which this host stands by to take over")
+        self._wait, self._began = seconds, now()
+        self._runtime, self._send, self._task = runtime, send, task
+
+    async def complete(self, hold: Callable[..., Any], work: Callable[[Any], Any]) -> bool:
+        """Report whether `work` was called. `hold` takes the wait, and returns the client's scope."""
+        if not callable(work):
+            raise BadRequest(f"work must be a function, not {type(work).__name__}")
+        with suppress(Unavailable):
+            if await self._result(self._has_record()):
+                return False
+        while True:
+            lease, skipped, started, succeeded, recorded = None, False, False, False, False
+            try:
+                async with self._entered(hold(wait=self._left())) as lease:
+                    if not (skipped := await self._result(self._has_record())):
+                        lease.check()
+                        started = True
+                        await self._call(work, lease)
+                        succeeded = True
+                        await self._record(lease.holder)  # before the release, so that the next host finds it
+                        recorded = True
+            except HighwaterError as error:
+                if not lease and isinstance(error, LeaseHeld):  # the holder may be a later run
+                    with suppress(HighwaterError):
+                        skipped = await self._result(self._has_record())
+                if not skipped and not succeeded:
+                    if not lease or started or not isinstance(error, (LeaseLost, Unavailable)):
+                        raise
+                    if self._left():
+                        continue
+                    raise Unavailable(f"the lease ended before it could be used: {error}") from error
+            if lease and succeeded and not recorded:  # the loss of the lease has cancelled the block
+                await self._record(lease.holder)
+            return succeeded
+
+    def _left(self) -> float:
+        return max(self._wait - (now() - self._began), 0)
+
+    @asynccontextmanager
+    async def _entered(self, scope: Any) -> AsyncIterator[BaseLease]:
+        if self._task:
+            async with scope as lease:
+                yield lease
+        else:
+            with scope as lease:
+                yield lease
+
+    async def _result[T](self, request: Coroutine[Any, Any, T]) -> T:
+        job = Job(request)
+        return await job.wait() if self._task else job.result()
+
+    async def _call(self, work: Callable[[Any], Any], lease: BaseLease) -> None:
+        """Raise unless the work has completed."""
+        cancellations = self._task.cancelling() if self._task else 0
+        result = await work(lease) if self._task else work(lease)
+        if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
+            raise BadRequest(f"work must have finished when it returns, but it returned a {type(result).__name__}")
+        finish(self._runtime, lease)
+        if self._task and self._task.cancelling() > cancellations:  # it has caught that, and may have stopped early
+            raise asyncio.CancelledError
+        if any(not each.is_shared for each in lease._claims.open()):
+            raise BadRequest("work must commit its fenced writes itself; call run_once outside a transaction")
+
+    async def _has_record(self) -> bool:
+        """A restore ends a record, and blocks its name with a minimum hold. That counts, because no host can record."""
+        try:
+            await self._send(api.get(self._name))
+        except HighwaterError as error:
+            if error.code != "not-held":
+                raise
+            return error.problem.get("reason") == "min-hold"
+        return True
+
+    async def _record(self, holder: str) -> None:
+        """Retry during an outage for as long as other hosts may be waiting."""
+        body, deadline = _arguments.acquire_body(KEEP, holder, None, None, 0), now() + max(self._left(), PATIENCE)
+        while True:
+            try:
+                await self._result(self._send(api.acquire(self._name, body, 0)))
+            except LeaseHeld:  # by another success, or an attempt without a response
+                pass
+            except HighwaterError as error:
+                if isinstance(error, Unavailable) and now() < deadline:
+                    await self._result(asyncio.sleep(PAUSE))
+                    continue
+                log.warning("cannot record %r, so another host may repeat the run: %s", self._name, error)
+            return

@@ -1,0 +1,109 @@
+// Named runs, whose records are shared with `highwater lock --once`. Only a completed run leaves a record, so a lost
+// record costs an extra run and nothing else.
+
+import { Buffer } from "node:buffer";
+import { emitWarning } from "node:process";
+import { pause, type Signal } from "./abort.js";
+import { WaitLimit } from "./acquirer.js";
+import * as api from "./api.js";
+import { BadRequest, HighwaterError, LeaseHeld, LeaseLost, Unavailable } from "./errors.js";
+import type { Request } from "./http.js";
+import type { Lease } from "./lease.js";
+import * as validate from "./validate.js";
+
+const PATIENCE_MS = 300_000; // the least time for which a success waits for the cluster
+const PAUSE_MS = 100;
+
+// It excludes what a shell should have expanded, because that name would be the same in every period.
+const NAME = /^[0-9A-Za-z][0-9A-Za-z._:+-]*$/;
+
+/** What a run needs of its client. */
+export interface Host {
+  hold(waitMs: number, work: (lease: Lease) => Promise<void>): Promise<void>;
+  send<T>(request: Request<T>): Promise<T>;
+  signal: Signal;
+}
+
+/** One host's turn at a run. */
+export class Run {
+  private readonly name: string;
+  private readonly limit: WaitLimit;
+
+  constructor(private readonly host: Host, resource: string, run: string, waitMs: number) {
+    this.name = `${resource}/.done/${validate.string("run", run)}`;
+    if (!NAME.test(run)) {
+      throw new BadRequest("run must be a name such as 2027-01-08, which begins with a letter or digit and has only " +
+        `those and . _ : + -, not ${JSON.stringify(run)}`);
+    }
+    if (Buffer.byteLength(this.name) > validate.MAX_NAME) {
+      throw new BadRequest(`run must be at most ${validate.MAX_NAME - "/.done/".length} bytes long together with the resource`);
+    }
+    if (!waitMs) throw new BadRequest("waitMs is required: it is the time for which this host stands by to take over");
+    this.limit = new WaitLimit(waitMs === Infinity ? waitMs : validate.milliseconds("waitMs", waitMs, 1));
+  }
+
+  /** Reports whether `work` was called. */
+  async complete(work: (lease: Lease) => unknown): Promise<boolean> {
+    try {
+      if (await this.hasRecord()) return false;
+    } catch (error) {
+      if (!(error instanceof Unavailable)) throw error;
+    }
+    for (;;) {
+      let stage = "waiting" as "waiting" | "checking" | "skipped" | "started" | "succeeded";
+      try {
+        await this.host.hold(this.limit.leftMs(), async (lease) => {
+          stage = "checking";
+          if (await this.hasRecord()) return void (stage = "skipped");
+          lease.check();
+          stage = "started";
+          validate.finished(await work(lease));
+          lease.check(); // after an abort, it may have stopped early
+          stage = "succeeded";
+          await this.record(lease.holder); // before the release, so that the next host finds it
+        });
+      } catch (error) {
+        if (stage === "started") throw error;
+        if (stage === "waiting") {
+          // The holder may be a later run.
+          if (error instanceof LeaseHeld && await this.hasRecord().catch(() => false)) return false;
+          throw error;
+        }
+        if (stage === "checking") {
+          if (!(error instanceof LeaseLost || error instanceof Unavailable)) throw error;
+          if (this.limit.leftMs()) continue;
+          throw new Unavailable(`the lease ended before it could be used: ${error.message}`, { cause: error });
+        }
+      }
+      return stage === "succeeded";
+    }
+  }
+
+  /** A restore ends a record, and blocks its name with a minimum hold. That counts, because no host can record. */
+  private async hasRecord(): Promise<boolean> {
+    try {
+      await this.host.send(api.get(this.name));
+      return true;
+    } catch (error) {
+      if (!(error instanceof HighwaterError && error.code === "not-held")) throw error;
+      return error.problem?.reason === "min-hold";
+    }
+  }
+
+  /** Retries during an outage for as long as other hosts may be waiting. */
+  private async record(holder: string): Promise<void> {
+    const record = { resource: this.name, holder, ttlMs: validate.MAX_MS, metadata: undefined, minHoldMs: 0 };
+    const patience = new WaitLimit(Math.max(this.limit.leftMs(), PATIENCE_MS));
+    for (;;) {
+      try {
+        return void await this.host.send(api.acquire(record, 0));
+      } catch (error) {
+        if (error instanceof LeaseHeld) return; // by another success, or an attempt without a response
+        if (!(error instanceof Unavailable) || !patience.leftMs() || this.host.signal.aborted) {
+          return emitWarning(`cannot record ${this.name}, so another host may repeat the run: ${String(error)}`, "HighwaterWarning");
+        }
+      }
+      await pause(PAUSE_MS, this.host.signal).catch(() => undefined); // the next attempt reports it
+    }
+  }
+}
