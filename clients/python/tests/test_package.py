@@ -28,7 +28,8 @@ def imported_by(module):
 
 def public_names():
     """Yield each public module, what it exports, and the methods and properties that its classes get from us."""
-    for suffix in "", ".dbapi", ".django", ".sqlalchemy", ".testing", ".testing.django", ".testing.sqlalchemy":
+    kits = ".testing", ".testing.django", ".testing.sqlalchemy"
+    for suffix in "", ".celery", ".dbapi", ".django", ".sqlalchemy", *kits:
         module = importlib.import_module(f"highwater{suffix}")
         yield module.__name__, module
         for name in module.__all__:
