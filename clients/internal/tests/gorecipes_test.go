@@ -42,68 +42,10 @@ func saveProgress(held *client.Held, save func(context.Context) error) error {
 	return save(ctx)
 }
 
-func startExport(ctx context.Context, c *client.Client, name string, enqueue func(lease.Token) error) error {
-	reserved, err := c.Acquire(ctx, lease.AcquireRequest{Resource: name, Holder: "web", TTL: 10 * time.Minute})
-	if err != nil {
-		return err // lease.ErrLeaseHeld for a second click
-	}
-	if err := enqueue(reserved.Token); err != nil {
-		release := lease.ReleaseRequest{Resource: name, Token: reserved.Token}
-		return errors.Join(err, c.Release(context.WithoutCancel(ctx), release))
-	}
-	return nil
-}
-
-func runExport(ctx context.Context, c *client.Client, name string, token lease.Token, export func(context.Context) error) error {
-	held, err := c.Hold(ctx, lease.AcquireRequest{Resource: name, Holder: "worker", Replacing: token, MaxHold: 30 * time.Minute})
-	if err != nil {
-		return err
-	}
-	defer held.Close()
-	return export(held.Context())
-}
-
-func TestGoRecipeDoesNotWaitForANewerReservation(t *testing.T) {
-	t.Parallel()
-	c, ctx := clienttest.New(t), t.Context()
-	var queue []lease.Token
-	enqueue := func(token lease.Token) error { queue = append(queue, token); return nil }
-	must(t, startExport(ctx, c, "exports/42", enqueue))
-	clienttest.Revoke(t, c, "exports/42") // as if it had expired
-	must(t, startExport(ctx, c, "exports/42", enqueue))
-	if err := runExport(ctx, c, "exports/42", queue[0], nil); !errors.Is(err, lease.ErrLeaseHeld) {
-		t.Errorf("the late job returned %v, want %v", err, lease.ErrLeaseHeld)
-	}
-	must(t, runExport(ctx, c, "exports/42", queue[1], func(context.Context) error { return nil }))
-}
-
-func TestGoRecipeHandsAReservationToItsJob(t *testing.T) {
-	t.Parallel()
-	c, ctx, refused := clienttest.New(t), t.Context(), errors.New("the queue is down")
-	if err := startExport(ctx, c, "exports/42", func(lease.Token) error { return refused }); !errors.Is(err, refused) {
-		t.Errorf("startExport returned %v, want %v", err, refused)
-	}
-	var reserved lease.Token
-	must(t, startExport(ctx, c, "exports/42", func(token lease.Token) error { reserved = token; return nil }))
-	if err := startExport(ctx, c, "exports/42", nil); !errors.Is(err, lease.ErrLeaseHeld) {
-		t.Errorf("a second startExport returned %v, want %v", err, lease.ErrLeaseHeld)
-	}
-	tokens := []int64{int64(reserved)}
-	for range 2 {
-		must(t, runExport(ctx, c, "exports/42", reserved, func(ctx context.Context) error {
-			tokens = append(tokens, fence.Tokens(ctx)[0].Number)
-			return nil
-		}))
-	}
-	if tokens[0] >= tokens[1] || tokens[1] >= tokens[2] {
-		t.Errorf("the reservation and two deliveries had the tokens %v, want them to rise", tokens)
-	}
-}
-
 func TestPagesShowTheTestedGoRecipes(t *testing.T) {
 	source := testkit.Read(t, "clients/internal/tests/gorecipes_test.go") + testkit.Read(t, "clients/internal/tests/recipes_test.go")
 	for page, names := range map[string][]string{
-		"docs/develop/go-client.md": {"countEvents", "saveProgress", "startExport", "runExport"},
+		"docs/develop/go-client.md": {"countEvents", "saveProgress"},
 		"docs/develop/pools.md":     {"holdForReading", "holdForWriting", "reportOnce"},
 	} {
 		for _, name := range names {

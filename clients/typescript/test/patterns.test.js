@@ -5,13 +5,13 @@ import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import test from "node:test";
-import { BadRequest, Client, Evicted, fenced, LeaseHeld, LeaseLost, Unavailable } from "highwater";
+import { BadRequest, Client, Evicted, fenced, LeaseLost, Unavailable } from "highwater";
 import { TestClient } from "highwater/testing";
 
 const blocks = [...readFileSync(process.argv[2], "utf8").matchAll(/```ts\n(.*?)```/gs)].map((match) => match[1]);
 const file = new URL("recipe-patterns.js", import.meta.url);
 writeFileSync(file, blocks.filter((block) => block.includes("export async function")).join(""));
-const { campaign, findLeader, withBoth, startExport, runExport } = await import(file);
+const { campaign, findLeader, withBoth } = await import(file);
 const newClient = () => new Client({ timeoutMs: 60000 });
 
 test("one candidate leads at a time, and the others can find it", async () => {
@@ -92,21 +92,6 @@ test("a cancelled acquire starts no minimum hold", async (t) => {
   const client = newClient(), options = { minHoldMs: 3600000 };
   await assert.rejects(client.withLease("cron/lost", { ...options, signal: stop.signal }, assert.fail), { name: "AbortError" });
   assert.equal(await client.withLease("cron/lost", options, () => "ran"), "ran");
-});
-
-test("a reserved job runs once, under a new token", async () => {
-  const client = newClient(), queue = [], saved = [];
-  await assert.rejects(startExport(client, 42, () => Promise.reject(new RangeError("the queue is down"))), RangeError);
-  await startExport(client, 42, (job) => queue.push(job));
-  await assert.rejects(startExport(client, 42, assert.fail), LeaseHeld);
-  const deliver = (job) => runExport(client, job, () => saved.length, ({ token }) => saved.push(token));
-  await client.release("exports/42", queue[0].token); // as if it had expired
-  await startExport(client, 42, (job) => queue.push(job));
-  await assert.rejects(deliver(queue[0]), LeaseHeld); // a wait would keep the next job from its worker
-  await deliver(queue[1]);
-  await deliver(queue[0]);
-  assert.equal(saved.length, 1);
-  assert.ok(saved[0] > queue[1].token);
 });
 
 test("a reservation needs a TTL, and its token is no lease", async () => {

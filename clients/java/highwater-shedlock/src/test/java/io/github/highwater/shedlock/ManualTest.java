@@ -31,7 +31,6 @@ import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
-import java.util.function.Predicate;
 import java.util.regex.Pattern;
 import javax.tools.ToolProvider;
 import org.junit.jupiter.api.AfterEach;
@@ -195,35 +194,6 @@ class ManualTest {
         .isInstanceOf(LeaseLostException.class);
     assertThat(workedUnder).isEmpty();
     assertThat(client.get("b")).isEmpty();
-  }
-
-  @Test
-  void reservedJobRunsOnceUnderANewToken() throws Exception {
-    Consumer<Long> broken =
-        token -> {
-          throw new IllegalStateException("the queue is down");
-        };
-    assertThatThrownBy(() -> recipe("Export", "start", client, "exports/42", broken))
-        .hasMessage("the queue is down");
-    List<Long> queue = new ArrayList<>();
-    Consumer<Long> enqueue = queue::add;
-    recipe("Export", "start", client, "exports/42", enqueue);
-    assertThatThrownBy(() -> recipe("Export", "start", client, "exports/42", enqueue))
-        .isInstanceOf(LeaseHeldException.class);
-
-    List<Long> saved = new ArrayList<>();
-    Predicate<Lease> isDone = lease -> !saved.isEmpty();
-    Consumer<Lease> save = lease -> saved.add(lease.token());
-    client.expire("exports/42");
-    recipe("Export", "start", client, "exports/42", enqueue);
-    // A wait would keep the next job from its worker.
-    assertThatThrownBy(
-            () -> recipe("Export", "run", client, "exports/42", queue.get(0), isDone, save))
-        .isInstanceOf(LeaseHeldException.class);
-    for (long token : List.of(queue.get(1), queue.get(0))) {
-      recipe("Export", "run", client, "exports/42", token, isDone, save);
-    }
-    assertThat(saved).hasSize(1).allMatch(token -> token > queue.get(1));
   }
 
   private static void awaitStep(SynchronousQueue<String> steps, String address)
