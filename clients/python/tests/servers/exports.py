@@ -1,57 +1,64 @@
-"""The Celery application of the manual, with default settings. As a program, it is a worker with that many processes.
-
-Its jobs log to the file `events`, and then wait until the file `proceed` exists. An export's result is its token.
-"""
+"""The Celery application of the manual, as a worker or a trigger. clients/internal/tests/jobsite_test.go judges it."""
 
 import os
 import sys
-from functools import partial
-from pathlib import Path
-from signal import SIGKILL
+from http.client import HTTPConnection
+from urllib.parse import urlencode, urlsplit
 
-import psycopg
-from celery import Celery, signals
+from celery import Celery, current_task, signals
 
-import highwater
-from events import eventually
 from highwater.celery import LeasedTask
 from pages import run_blocks
 
-DIRECTORY = Path(os.environ["QUEUE_DIRECTORY"])
-app = Celery(broker=f"redis+socket://{DIRECTORY}/broker")
-client = highwater.Client(timeout=60)
-connect = partial(psycopg.connect, os.environ["POSTGRES_URL"])
+OUTCOMES = {"SUCCESS": "succeeded", "IGNORED": "postponed", "REJECTED": "postponed"}
+
+app = Celery(broker=os.environ["BROKER"], task_default_queue=os.environ.get("QUEUE", "celery"))
 
 
-def log(*words):
-    with open(DIRECTORY / "events", "a") as events:
-        events.write(" ".join(map(str, words)) + "\n")
+def report(event, **fields):
+    judge = HTTPConnection(urlsplit(os.environ["JUDGE"]).netloc)
+    judge.request("GET", f"/{event}?{urlencode(fields)}", headers={"Connection": "close"})
+    return judge.getresponse().read()
 
 
-def save_export(lease, export_id):
-    log("building", os.getpid(), lease.token)
-    eventually("the test to proceed", (DIRECTORY / "proceed").exists)
-    with connect() as connection, highwater.dbapi.fenced(connection, lease) as cursor:
-        cursor.execute("UPDATE exports SET result = %s WHERE id = %s", (lease.token, export_id))
+def work(lease, *_):
+    if report("run", job=current_task.request.id, resource=lease.resource, token=lease.token, pid=os.getpid()) != b"ok":
+        lease.lost.wait()
+        raise OSError("the connection was closed")
 
 
-def rebuild_index(_):
-    log("read", (DIRECTORY / "input").read_text())
-    eventually("the test to proceed", (DIRECTORY / "proceed").exists)
+@app.task(name="limited", base=LeasedTask, bind=True, resource="limited", max_crashes=2, hold_options={"max_hold": 2})
+def limited(self):
+    work(self.lease)
 
 
-@app.task(name="doomed", base=LeasedTask, bind=True, resource="{how}", max_crashes=2, hold_options={"max_hold": 1})
-def doomed(self, how):
-    log("doomed", self.lease.token)
-    if how == "crash":
-        os.kill(os.getpid(), SIGKILL)
-    self.lease.lost.wait()
+def trigger():
+    from django.conf import settings
+    from django.db import transaction
+
+    settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}})
+    block = transaction.atomic()
+    kinds = {
+        "export": lambda: recipe["export"].delay(1),
+        "again": lambda: recipe["export"].delay(1),
+        "immediate": lambda: recipe["export"].apply_async([1]),
+        "change": recipe["reindex"].delay,
+        "limited": limited.delay,
+        "begin": block.__enter__,
+        "commit": lambda: block.__exit__(None, None, None),
+        "rollback": lambda: block.__exit__(OSError, OSError(), None),
+    }
+    for line in sys.stdin:
+        print("sent", kinds[line.strip()]())
 
 
-recipe = run_blocks(
-    "recipes.md", "base=LeasedTask", __name__="recipe", app=app, save_export=save_export, rebuild_index=rebuild_index,
-)
+def worker():
+    @signals.task_postrun.connect(weak=False)
+    def finished(task_id, state, **_):
+        report(OUTCOMES.get(state, "failed"), job=task_id)
 
-if __name__ == "__main__":
-    signals.task_postrun.connect(lambda state, **_: log(state), weak=False)
-    app.worker_main(["--quiet", "worker", "--concurrency", sys.argv[1]])
+    app.worker_main(["--quiet", "worker", "--concurrency", "2", "--hostname", f"{os.getpid()}@test"])
+
+
+recipe = run_blocks("recipes.md", "base=LeasedTask", __name__="recipe", app=app, save_export=work, rebuild_index=work)
+{"trigger": trigger, "worker": worker}[sys.argv[1]]()
