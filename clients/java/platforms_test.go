@@ -18,7 +18,7 @@ func TestSpringApplicationsKeepTheirBehaviourOnEachPlatform(t *testing.T) {
 	seed := 100
 	for _, platform := range []struct {
 		name, boot string
-		database         func(*testing.T) []string
+		database   func(*testing.T) []string
 	}{
 		{"Boot3 PostgreSQL", "boot3", applicationsOnPostgres},
 		{"Boot4 PostgreSQL", "boot4", applicationsOnPostgres},
