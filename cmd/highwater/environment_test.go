@@ -86,3 +86,32 @@ func TestVariablesOfANodeOrALockStopNoOtherCommand(t *testing.T) {
 		}
 	}
 }
+
+// kubernetesLinks are the variables of a Service named highwater, whose port is named api.
+var kubernetesLinks = []string{
+	"HIGHWATER_SERVICE_HOST=127.0.0.1", "HIGHWATER_SERVICE_PORT=8400", "HIGHWATER_SERVICE_PORT_API=8400",
+	"HIGHWATER_PORT=tcp://127.0.0.1:8400", "HIGHWATER_PORT_8400_TCP=tcp://127.0.0.1:8400", "HIGHWATER_PORT_8400_TCP_PROTO=tcp",
+	"HIGHWATER_PORT_8400_TCP_PORT=8400", "HIGHWATER_PORT_8400_TCP_ADDR=127.0.0.1",
+}
+
+func TestKubernetesServiceLinksAffectNoCommand(t *testing.T) {
+	must(t, parseWith(t, "dev", kubernetesLinks...))
+	parser := newParser(t.Context(), &streams{Out: io.Discard, Err: io.Discard})
+	if unknown := unknownSettings(parser); len(unknown) > 0 {
+		t.Errorf("a node warns of %v, want no warning", unknown)
+	}
+	for _, command := range parser.Model.Leaves(true) {
+		for _, flag := range slices.Concat(command.AllFlags(false)...) {
+			variable := variableOf(flag.Name)
+			if serviceLinks.MatchString(variable) && (len(flag.Envs) > 0 || !isServiceLink(variable)) {
+				t.Errorf("%s --%s reads or refuses %s, which Kubernetes can set", command.Path(), flag.Name, variable)
+			}
+		}
+	}
+}
+
+func TestPortVariableWithANumberSetsThePort(t *testing.T) {
+	if err := parseWith(t, "dev", "HIGHWATER_PORT=70000"); err == nil || !strings.Contains(err.Error(), "--port: must be") {
+		t.Errorf("dev: %v, want an error about the range of --port", err)
+	}
+}
