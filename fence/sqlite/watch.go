@@ -17,13 +17,15 @@ var (
 
 // watchPlan ends every installation. It lists the enforcing tables in fence_watched, including those that earlier
 // releases have guarded. A table without triggers has no mode, so it stays listed or unlisted.
-const watchPlan = `DELETE FROM fence_watched WHERE name IN (` + triggeredSQL + ` AND instr(sql, '` + countPrefix + `'));
-INSERT OR IGNORE INTO fence_watched (name) SELECT name FROM fence_protected
-  WHERE name IN (` + triggeredSQL + ` AND NOT instr(sql, '` + countPrefix + `'));
+const watchPlan = `DELETE FROM fence_watched WHERE name NOT IN (SELECT name FROM fence_protected)
+  OR name IN (SELECT tbl_name FROM sqlite_master WHERE ` + isGuarding + `);
+INSERT INTO fence_watched (name, witness, at) SELECT p.name, s.name, max(s.rowid)
+  FROM fence_protected AS p JOIN sqlite_master AS s ON p.name = s.tbl_name
+ WHERE ` + isGuarding + ` AND NOT instr(sql, '` + countPrefix + `') GROUP BY p.name;
 `
 
-// triggeredSQL lists the tables that have the guard's triggers.
-const triggeredSQL = `SELECT tbl_name FROM sqlite_master WHERE type = 'trigger' AND instr(sql, 'fence_high_water')`
+// isGuarding matches the rows of sqlite_master that are the guard's triggers on a table.
+const isGuarding = `type = 'trigger' AND instr(sql, 'fence_high_water')`
 
 // watch reports a guard whose claims would not notice a rebuilt table.
 func (v inspection) watch() error {

@@ -1,19 +1,26 @@
 -- Fails every claim while an enforcing table exists without its triggers, as it does after a
 -- migration has rebuilt it. These objects are no part of the guard's version: earlier releases
--- ignore them, and their installations drop the trigger.
+-- ignore them, and their installations drop the triggers.
 
--- at is the row of sqlite_master in which a trigger of the table was last seen, so that a claim
--- need not search the schema. It is null if the table is gone, and 0 if only its triggers are.
+-- witness is the name of the table's last trigger, and at the row of sqlite_master in which that
+-- was last seen, so that a claim need not search the schema. It is null if the table is gone.
 CREATE TABLE fence_watched (
-  name TEXT NOT NULL PRIMARY KEY COLLATE NOCASE,
-  at   INTEGER
-) WITHOUT ROWID;
+  name    TEXT NOT NULL PRIMARY KEY COLLATE NOCASE,
+  witness TEXT NOT NULL,
+  at      INTEGER
+);
 
--- A message cannot name the table. FAIL keeps the update, from which the helpers read the name.
--- An earlier release uninstalls a table without deleting its row here, hence fence_protected.
+-- Most blocks compile this anew, which costs more than to run it: measure any further subquery.
+-- A trigger's row follows its table's, so the search reaches the table only if it has none.
 CREATE TRIGGER fence_watch_claim BEFORE INSERT ON fence_claim BEGIN
-  UPDATE fence_watched SET at = (SELECT max(CASE WHEN s.type = 'table' THEN 0 WHEN s.type = 'trigger' AND instr(s.sql, 'fence_high_water') THEN s.rowid END)
-      FROM fence_protected AS p CROSS JOIN sqlite_master AS s WHERE p.name = fence_watched.name AND p.name = s.tbl_name)
-   WHERE NOT EXISTS (SELECT 1 FROM sqlite_master AS s WHERE s.rowid = at AND s.type = 'trigger' AND fence_watched.name = s.tbl_name AND instr(s.sql, 'fence_high_water'));
-  SELECT RAISE(FAIL, 'TF005 fence refused: a guarded table has lost its triggers; run highwater fence install for it again, as highwater fence status shows') FROM fence_watched WHERE at = 0;
+  UPDATE fence_watched SET at = (
+      SELECT CASE type WHEN 'table' THEN RAISE(ABORT, 'TF005 fence refused: a guarded table has lost its triggers; run highwater fence install for it again, as highwater fence status shows') ELSE rowid END
+        FROM sqlite_master WHERE fence_watched.name = tbl_name AND (type = 'table' OR instr(sql, 'fence_high_water')) ORDER BY rowid DESC)
+   WHERE witness IS NOT (SELECT name FROM sqlite_master WHERE rowid = at AND fence_watched.name = tbl_name);
+END;
+
+-- For an earlier release that uninstalls a table. The helpers know the guard's triggers by the
+-- word fence_claim, hence its name.
+CREATE TRIGGER fence_claim_unwatch AFTER DELETE ON fence_protected BEGIN
+  DELETE FROM fence_watched WHERE name = OLD.name;
 END;

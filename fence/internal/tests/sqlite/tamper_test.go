@@ -16,7 +16,7 @@ import (
 func TestTamperingIsFoundAndRepaired(t *testing.T) {
 	d := guarded(t, "delete")
 	names := strings.Fields(d.text("select group_concat(name, ' ') from sqlite_schema where type = 'trigger' " +
-		"and name <> 'fence_watch_claim'")) // which earlier releases' guards lack
+		"and sql not like '%fence_watched%'")) // which earlier releases' guards lack
 	if len(names) != 10+2*5 {
 		t.Errorf("%d triggers: %v", len(names), names)
 	}

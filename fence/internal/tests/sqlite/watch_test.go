@@ -1,6 +1,7 @@
 package sqlite_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -32,6 +33,21 @@ func TestRebuiltTableFailsClaimsUntilItIsReinstalled(t *testing.T) {
 		testkit.Must(t, run(set("41")))
 		d.sound()
 	})
+}
+
+func TestAnotherObjectInTheRowOfALostTriggerHidesNothing(t *testing.T) {
+	t.Parallel()
+	d := guarded(t, "wal")
+	d.install(guards[0]) // its triggers are now the last rows of the schema
+	d.ok(set("41"))
+	d.ok("drop table invoices; create table invoices (id text primary key, amount int)")
+	for i := range 10 {
+		d.ok(fmt.Sprintf("create trigger own%d after update on invoices begin select 1; end", i))
+	}
+	if got := d.text("select s.tbl_name from fence_watched w join sqlite_master s on s.rowid = at where w.name = 'invoices'"); got != "invoices" {
+		t.Fatalf("the remembered row belongs to %q, want it reused for invoices", got)
+	}
+	d.fails(set("41"), lostTriggers)
 }
 
 func TestClaimsIgnoreATableThatNeedsNoTriggers(t *testing.T) {
