@@ -37,7 +37,7 @@ func goHelper(name string) blocktest.Helper {
 		} else if block == nil {
 			block, write = sqlBlock(t, db, name)
 		}
-		ctx, cancel := context.WithCancel(fence.WithToken(t.Context(), fence.Token{Resource: call.Resource, Number: 1}))
+		ctx, cancel := context.WithCancel(fence.WithToken(t.Context(), fence.Token{Resource: call.Resource, Number: 1e6}))
 		t.Cleanup(cancel) // any earlier, it would end a transaction that the helper has left open
 		call.OnCancel(cancel)
 		switch err := block(ctx, body); {

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -35,6 +36,7 @@ func CommandDatabases(t *testing.T) []*Database {
 func (db *Database) CheckBesideCommands(t *testing.T, helper Helper, endpoint string) {
 	dir, worker := t.TempDir(), "w"+rand.Text()[:8]
 	binary, commands := testbin.Current(t), db.commands(dir, endpoint, worker)
+	oldMark := db.addOldMark(t, "old/"+worker)
 	ctx, cancel := context.WithCancel(t.Context())
 	running := make(chan string)
 	defer func() {
@@ -76,7 +78,34 @@ func (db *Database) CheckBesideCommands(t *testing.T, helper Helper, endpoint st
 	if rows != saved {
 		t.Errorf("%d blocks succeeded and saved %d rows, want one each", saved, rows)
 	}
+	testkit.Must(t, db.admin.QueryRow("SELECT count(*) FROM "+oldMark).Scan(&rows))
+	if rows != 0 {
+		t.Error("fence prune has left the old mark, want it removed")
+	}
 	t.Logf("%d blocks ran", saved)
+}
+
+// oldToken stays above the minimum mark that each prune leaves, and far below the helpers' tokens.
+var oldToken atomic.Int64
+
+// addOldMark gives a prune something to remove, and returns the end of a query for that mark.
+func (db *Database) addOldMark(t *testing.T, resource string) string {
+	testbin.Run(t, nil, testbin.Current(t), "fence", "raise", db.target(), "--resource", resource, "--to", fmt.Sprint(oldToken.Add(2)))
+	table, where := "fence.high_water", " WHERE resource = '"+resource+"'"
+	if db.Kind == "sqlite" {
+		table = "fence_high_water"
+	}
+	db.exec(t, "UPDATE "+table+" SET raised_at = '2020-01-01 00:00:00'"+where)
+	var token int64
+	testkit.Must(t, db.admin.QueryRow("SELECT token FROM "+table+where).Scan(&token))
+	return table + where
+}
+
+// target returns the database's URL for a fence command.
+func (db *Database) target() string {
+	return map[string]string{
+		"postgresql": db.Address, "mysql": "mysql://root@/" + db.Name + "?socket=" + db.Address, "sqlite": "sqlite:" + db.Address,
+	}[db.Kind]
 }
 
 func (db *Database) writeOnce(t *testing.T, helper Helper, resource string, continues bool) Report {
@@ -89,12 +118,10 @@ func (db *Database) writeOnce(t *testing.T, helper Helper, resource string, cont
 
 // commands lists the arguments of each command. The trace lasts from the file "tracing" in dir until "written" exists.
 //
-// Most helpers' tokens are made up, and a higher minimum mark would rightly reject them. So the prune finds nothing old
-// enough, and only an unrelated mark is raised above 1.
+// Most helpers' tokens are made up, and a high minimum mark would rightly reject them. So the prune finds only the mark of
+// addOldMark old enough, and only an unrelated mark is raised above 1.
 func (db *Database) commands(dir, endpoint, worker string) [][]string {
-	target := map[string]string{
-		"postgresql": db.Address, "mysql": "mysql://root@/" + db.Name + "?socket=" + db.Address, "sqlite": "sqlite:" + db.Address,
-	}[db.Kind]
+	target := db.target()
 	guard, options, reconfigured := []string{"--cooperative"}, []string{}, []string{}
 	if db.Guard == "enforcing" {
 		guard, options, reconfigured = []string{"--table", "items"}, []string{"--resource", "name"}, []string{"--mode", "report"}
