@@ -163,6 +163,7 @@ func confirm[T fence.SQLTx](
 // Seal presents the tokens of ctx and writes nothing else. From then on, older tokens are rejected.
 // Call it after acquiring a lease and before the first read of the resource.
 func Seal(ctx context.Context, db *sql.DB) error {
+	forget(fence.Tokens(ctx)) // they may have been checked on another server
 	return fence.Check(ctx, cancel.Abandon(ctx, func() error {
 		return InTx(ctx, db, nil, func(*sql.Tx) error { return nil })
 	}))

@@ -27,11 +27,6 @@ var cooperativeSQL string
 const hadCooperativeSQL = `SELECT 1 FROM information_schema.ROUTINES
       WHERE ROUTINE_SCHEMA = 'fence' AND ROUTINE_NAME = 'is_cooperative'`
 
-// grantIsCooperative lets every writer call fence.is_cooperative, whichever installation has named it.
-var grantIsCooperative = computed(`SELECT CONCAT('GRANT EXECUTE ON PROCEDURE fence.is_cooperative TO ',
-    GROUP_CONCAT(IF(User = 'PUBLIC', User, CONCAT(QUOTE(User), IF(Host = '', '', CONCAT('@', QUOTE(Host)))))))
-  FROM mysql.procs_priv WHERE Db = 'fence' AND Routine_name = 'enter' AND EXISTS (` + hadCooperativeSQL + `)`)
-
 // findCooperative returns the entry for the cooperative guard of the connection's database.
 func findCooperative(ctx context.Context, q sqlrows.Querier) (table, error) {
 	database, err := currentDatabase(ctx, q)
@@ -45,7 +40,7 @@ func findCooperative(ctx context.Context, q sqlrows.Querier) (table, error) {
 // procedure drops its grants, so they are restored at once, before a later statement can fail.
 func registerCooperative() []statement {
 	return append(slices.Concat(refuseIf("'the server'", unfitServerQuery), both.parse(DefaultLockTimeout, cooperativeSQL),
-		grantIsCooperative),
+		grantToWriters("is_cooperative")),
 		statement{sql: "REPLACE INTO fence.protected VALUES (DATABASE(), " + literal(cooperativeName) + ", '')"})
 }
 

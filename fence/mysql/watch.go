@@ -13,8 +13,11 @@ import (
 //go:embed sql/watch.sql
 var watchSQL string
 
-// watch returns the statements that create the check for lost triggers.
-func (d dialect) watch() []statement { return d.parse(DefaultLockTimeout, watchSQL) }
+// watch returns the statements that create the check for lost triggers. Recreating its procedure drops the grants, so
+// they are restored at once, before a later statement can fail.
+func (d dialect) watch() []statement {
+	return append(d.parse(DefaultLockTimeout, watchSQL), grantToWriters("check_triggers")...)
+}
 
 // expectedWatch returns the objects of that check, unless the guard is from a release that had none.
 func (d dialect) expectedWatch(have []object) (want []object) {
@@ -51,10 +54,6 @@ func (v *inspection) lostTriggers(g guarded, have, want []object) error {
 	}
 	if g.mode == fence.Report || g.schema == probed.schema {
 		return nil
-	}
-	// MySQL makes no check, so reinstalling would not help there.
-	if rows, err := sqlrows.Texts(v.ctx, v.conn, "SELECT 1 FROM DUAL WHERE FALSE /*M! OR TRUE */"); len(rows) == 0 {
-		return err
 	}
 	rows, err := sqlrows.Texts(v.ctx, v.conn,
 		"SELECT 1 FROM fence.watched WHERE table_schema = ? AND table_name = ?", g.schema, g.name)

@@ -21,6 +21,15 @@ function wasClosed(wrapper: MysqlConnection): boolean {
   return Boolean(connection._closing) && !connection._fatalError && !connection._protocolError;
 }
 
+/** Without this field of mysql2, MariaDB would only be checked twice for lost triggers. */
+function isMariaDB(wrapper: MysqlConnection): boolean {
+  const { connection } = wrapper as unknown as { connection: { _handshakePacket?: { serverVersion?: string } } };
+  return connection._handshakePacket?.serverVersion?.includes("MariaDB") ?? false;
+}
+
+/** The leases that have passed the check for lost triggers. */
+const checked = new WeakSet<Lease>();
+
 /** START TRANSACTION would commit an open transaction. */
 export async function requireIdle(connection: MysqlConnection): Promise<void> {
   const [{ serverStatus }] = await connection.query("DO 0") as [{ serverStatus: number }];
@@ -31,12 +40,14 @@ export async function requireIdle(connection: MysqlConnection): Promise<void> {
 
 export class MysqlTransaction implements Transaction {
   private state: "idle" | "claiming" | "working" = "idle";
+  private leases: Lease[] = [];
 
   constructor(private readonly connection: MysqlConnection) {}
 
   async open(leases: Lease[]): Promise<void> {
     await requireIdle(this.connection);
     this.state = "claiming";
+    this.leases = leases;
     await this.connection.query("START TRANSACTION");
     for (let begins = 1; ; begins++) {
       try {
@@ -53,6 +64,7 @@ export class MysqlTransaction implements Transaction {
   }
 
   async leave(): Promise<void> {
+    if (!isMariaDB(this.connection)) await this.checkTriggers();
     await this.connection.query("CALL fence.leave()");
     await this.connection.query("RELEASE SAVEPOINT highwater").catch((cause) => {
       if (!isOneOf(cause, DOES_NOT_EXIST)) throw cause;
@@ -74,6 +86,19 @@ export class MysqlTransaction implements Transaction {
     const outcome = !undone && wasClosed(this.connection) ? "elsewhere" : "disconnected";
     this.connection.destroy();
     return outcome;
+  }
+
+  /**
+   * Fails a lease's first transaction if a guarded table has lost its triggers. MariaDB's claim does that. MySQL's
+   * cannot, because the check fixes the snapshot.
+   */
+  private async checkTriggers(): Promise<void> {
+    for (const lease of this.leases.filter((each) => !checked.has(each))) {
+      await this.connection.query(`CALL fence.check_triggers(X'${hex(lease.resource)}')`).catch((error) => {
+        if (!isOneOf(error, DOES_NOT_EXIST, NO_EXECUTE)) throw error; // the guard predates the check
+      });
+      checked.add(lease);
+    }
   }
 
   private claim({ resource, token, holder }: Lease): Promise<unknown> {

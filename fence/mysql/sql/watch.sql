@@ -11,15 +11,18 @@ CREATE TABLE IF NOT EXISTS fence.watched (
 
 -- Refuses a resource that can name a row of such a table. Applications with other prefixes keep working.
 --
--- Like fence.admit, it must not fix the transaction's snapshot. MySQL's information_schema would, so only MariaDB
--- calls it. A locking read of all of fence.watched would make every installation on the server wait for this
+-- On MySQL, reading information_schema fixes the transaction's snapshot, which a claim must not do. So there the helpers
+-- call it, just before they commit. Its variables have that schema's character set, so that indexes can be used.
+--
+-- A locking read of all of fence.watched would make every installation on the server wait for this
 -- transaction. So the tables are taken from the grants of fence_owner, which stay with a table's name.
 --
 -- MariaDB omits a table that DDL has locked (1684), which then proves nothing.
 CREATE DEFINER='fence_owner'@'localhost' PROCEDURE fence.check_triggers(p_resource VARBINARY(512))
   READS SQL DATA SQL SECURITY DEFINER
 BEGIN
-  DECLARE v_schema, v_table VARCHAR(64) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin;
+  DECLARE v_schema, v_table VARCHAR(64)
+    /*M! CHARACTER SET utf8mb4 COLLATE utf8mb4_bin */ /*!80000 CHARACTER SET utf8mb3 COLLATE utf8mb3_bin */;
   DECLARE v_count INT;
   DECLARE v_tables CURSOR FOR SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLE_PRIVILEGES
     WHERE GRANTEE = CONCAT(QUOTE('fence_owner'), '@', QUOTE('localhost')) AND PRIVILEGE_TYPE = 'TRIGGER';

@@ -4,11 +4,13 @@ package mysql_test
 
 import (
 	"errors"
+	"fmt"
 	"os/exec"
 	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/fencemysql"
 	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/fence/mysql"
 	"github.com/highwater/highwater/internal/testkit"
@@ -36,13 +38,18 @@ func (d *database) statusCode() (code int, output string) {
 func TestSwappedTableFailsNewTokensUntilItIsReinstalled(t *testing.T) {
 	d, other := guarded(t), guarded(t)
 	app := d.as(d.app)
-	app.ok(d.claim(41, "A"))
+	pool := d.server.Open(t, d.app, d.name)
+	seal := func(token int64, id string) error {
+		return fencemysql.Seal(fence.WithToken(t.Context(), fence.Token{Resource: d.name + "/" + id, Number: token}), pool)
+	}
+	testkit.Must(t, seal(41, "A"))
 	d.exec(swap)
 	for _, id := range []string{"A", "B"} { // with a mark, and without
-		if !d.server.MariaDB() { // MySQL cannot check without fixing a snapshot
-			break
-		}
 		d.unchanged(func() {
+			guardtest.WantText(t, fmt.Sprint(seal(42, id)), "highwater fence install again with --table "+d.name+".invoices")
+			if !d.server.MariaDB() { // MySQL's claim cannot check without fixing a snapshot
+				return
+			}
 			app.fails("TF005", "highwater fence install again with --table "+d.name+".invoices", d.claim(42, id))
 			app.ok("COMMIT")
 		})
@@ -55,7 +62,7 @@ func TestSwappedTableFailsNewTokensUntilItIsReinstalled(t *testing.T) {
 	testkit.Must(t, err)
 
 	d.install(d.options("invoices", "id"))
-	app.ok(d.claim(43, "A"))
+	testkit.Must(t, seal(43, "A"))
 	if code, out := d.statusCode(); code != 0 {
 		t.Errorf("fence status exited with %d after the repair, want 0:\n%s", code, out)
 	}

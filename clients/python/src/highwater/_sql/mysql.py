@@ -219,6 +219,16 @@ class MySQL(Guard):
             return False
         return True
 
+    async def check_triggers(self, lease: BaseLease) -> None:
+        # MariaDB's claim checks a new token. MySQL's cannot, because that would fix the snapshot.
+        if self._is_mariadb or self.database in lease._claims.commits:
+            return
+        try:
+            await self.query(f"CALL fence.check_triggers(X'{lease.resource.encode().hex()}')", ())
+        except Exception as error:
+            if drivers.code(error) not in ("1305", "1370"):  # a guard that predates the check
+                raise
+
     async def leave(self) -> None:
         # A claim ends with its transaction. MySQL identifies that exactly, whereas MariaDB's guard has to infer it.
         if self.origin.joined or self._is_mariadb:

@@ -48,6 +48,12 @@ interface Dialect {
    */
   boolean endedBefore(RuntimeException error) throws SQLException;
 
+  /**
+   * Throws if a guarded table has lost its triggers, unless the claim checks that. Only the commit
+   * may follow, because this can fix the transaction's snapshot.
+   */
+  default void checkTriggers(Lease lease) throws SQLException {}
+
   /** Clears what the claims would leave in the session. */
   void leave() throws SQLException;
 }

@@ -103,6 +103,21 @@ final class MysqlDialect implements Dialect {
   }
 
   @Override
+  public void checkTriggers(Lease lease) throws SQLException {
+    if (mariaDb) {
+      return;
+    }
+    try {
+      Statements.execute(
+          connection, "CALL fence.check_triggers(" + literal(lease.resource()) + ")");
+    } catch (SQLException e) {
+      if (!SqlErrors.isMissing(e)) { // a guard can predate the check
+        throw e;
+      }
+    }
+  }
+
+  @Override
   public void leave() throws SQLException {
     Statements.execute(connection, "CALL fence.leave()");
   }
