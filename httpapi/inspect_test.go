@@ -37,7 +37,15 @@ func (fakeState) History(string, int) []lease.TokenInfo {
 	return []lease.TokenInfo{{Token: 7, State: lease.StateCurrent, Holder: "h", GrantedAt: granted}}
 }
 
-func (fakeState) MinHold(lease.Token) time.Duration { return 0 }
+// forgottenHold is a grant whose minimum hold has outlasted its entry in the history.
+const forgottenHold lease.Token = 43
+
+func (fakeState) MinHold(token lease.Token) time.Duration {
+	if token == forgottenHold {
+		return time.Hour
+	}
+	return 0
+}
 
 func (fakeState) Slots(pool string) []inspect.Slot {
 	return []inspect.Slot{{Resource: pool + "/9", Reason: lease.ReasonMinHold, RemainingMS: 5}}
@@ -78,6 +86,16 @@ func TestInspectFollowsPermissions(t *testing.T) {
 		if a := send(t, addr, "GET", "/v1/inspect/"+c.target, ""); a.StatusCode != 401 {
 			t.Errorf("%s without an API key: %d", c.target, a.StatusCode)
 		}
+	}
+}
+
+// Every API key may read a forgotten token, because it has no resources to check.
+func TestForgottenTokenHidesItsMinHold(t *testing.T) {
+	ring := newKeyring(t, "lease:other/")
+	_, addr := serve(t, func(c *Config) { c.Keys = ring.open(t) })
+	a := send(t, addr, "GET", "/v1/tokens/"+forgottenHold.String(), "", ring.sent["lease:other/"])
+	if got, want := strings.TrimSpace(string(a.body)), `{"token":43,"state":"forgotten"}`; got != want {
+		t.Errorf("the response is %s, want %s", got, want)
 	}
 }
 

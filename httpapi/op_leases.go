@@ -252,8 +252,10 @@ var getToken = operation[lease.Token, wire.Token]{
 	call: func(q *request, t lease.Token) (wire.Token, error) {
 		info, age, err := q.api.authority.GetToken(q.Context(), t, q.stale)
 		setAge(q.w, q.stale, age)
-		info.MinHoldRemaining = q.minHoldOf(t)
 		granted := len(info.Resources)
+		if granted > 0 { // every API key may read a forgotten token
+			info.MinHoldRemaining = q.minHoldOf(t)
+		}
 		info.Resources = slices.DeleteFunc(info.Resources, func(r string) bool { return !q.key.May(auth.Read, r) })
 		if granted > 0 && len(info.Resources) == 0 {
 			err = q.forbidden("read permission for the token's resources")
