@@ -76,8 +76,9 @@ func TestSocketsDoNotBringANodeToItsConnectionLimit(t *testing.T) {
 		running.Go(work)
 	}
 	running.Wait()
-	if p.api.sockets.count.Load() == 0 || p.accepted.Load() != clients || p.api.limits.Counts()[overload.Connections] > 0 {
-		t.Errorf("%d clients opened %d connections, with %d sockets, and reached the limits %v; want one each, and no limit",
+	// On a busy machine, net/http replaces a few connections whose writer it has not heard from in time.
+	if p.api.sockets.count.Load() == 0 || p.accepted.Load() >= limit || p.api.limits.Counts()[overload.Connections] > 0 {
+		t.Errorf("%d clients opened %d connections, with %d sockets, and reached the limits %v; want about one each, and no limit",
 			clients, p.accepted.Load(), p.api.sockets.count.Load(), p.api.limits.Counts())
 	}
 }

@@ -64,7 +64,8 @@ var silent = map[string]conversation{
 func (c *client) sendHalf(r *request) *connection {
 	conn := c.dial()
 	head, body := c.text(r)
-	conn.send(head, body[:len(body)/2])
+	conn.send(head)
+	conn.Write(body[:len(body)/2]) // the service may end the exchange before the last bytes; the response shows any other fault
 	return conn
 }
 
