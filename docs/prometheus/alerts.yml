@@ -91,6 +91,14 @@ groups:
           summary: "{{ $labels.instance }} would not work after a restart"
           description: Repair the file that its log names before any restart.
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-node-is-unhealthy
+      - alert: HighwaterFormedUnrecorded
+        expr: highwater_formed_unrecorded == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not recorded that the cluster has formed"
+          description: If all volumes are lost, the pods form a second cluster, which repeats leases and sequence values.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/deploy.md#record-that-the-cluster-has-formed
       - alert: HighwaterPaused
         expr: highwater_paused == 1
         for: 1m

@@ -34,6 +34,7 @@ tests:
       - {series: 'highwater_rollback_unprotected{job="highwater",instance="n1"}', values: "0x20 1x60"}
       - {series: 'highwater_paused{job="highwater",instance="n1"}', values: "0x20 1x60"}
       - {series: 'highwater_frozen_sequences{job="highwater",instance="n1"}', values: "0x20 2x60"}
+      - {series: 'highwater_formed_unrecorded{job="highwater",instance="n1"}', values: "0x20 1x60"}
       - {series: 'highwater_restart_would_fail{job="highwater",instance="n1"}', values: "0x20 1x60"}
       - {series: 'highwater_digest_mismatches{job="highwater",instance="n2"}', values: "0x20 1x60"}
       - {series: 'highwater_old_api_keys{job="highwater",instance="n1"}', values: "0x20 1x60"}
@@ -53,6 +54,7 @@ tests:
           - {labels: '{alertname="HighwaterPaused"}', value: 1}
           - {labels: '{alertname="HighwaterSequenceFrozen"}', value: 1}
           - {labels: '{alertname="HighwaterRestartWouldFail"}', value: 1}
+          - {labels: '{alertname="HighwaterFormedUnrecorded"}', value: 1}
           - {labels: '{alertname="HighwaterElections"}', value: 1}
           - {labels: '{alertname="HighwaterSlowCommits"}', value: 1}
           - {labels: '{alertname="HighwaterFailures"}', value: 1}
@@ -137,6 +139,14 @@ tests:
               summary: "n1 would not work after a restart"
               description: Repair the file that its log names before any restart.
               runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-node-is-unhealthy
+      - alertname: HighwaterFormedUnrecorded
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater, instance: n1}
+            exp_annotations:
+              summary: "n1 has not recorded that the cluster has formed"
+              description: If all volumes are lost, the pods form a second cluster, which repeats leases and sequence values.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/deploy.md#record-that-the-cluster-has-formed
       - alertname: HighwaterPaused
         eval_time: 15m
         exp_alerts:

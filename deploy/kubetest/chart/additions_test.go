@@ -5,6 +5,7 @@ package chart
 import (
 	"fmt"
 	"net"
+	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -27,9 +28,13 @@ func TestManualsAdditionsFitTheChart(t *testing.T) {
 
 const rclone = "/var/cache/highwater/s3/bin/rclone"
 
-// restrictTheClusterPort requires that the policy closes the port to others, but not to the nodes' own Services.
+// restrictTheClusterPort requires that the policies close the port to others, but let the nodes reach their own Services
+// and the API server.
 func restrictTheClusterPort(t *testing.T, c *cluster) {
-	c.sh(t, manual(t, "Restrict the cluster port", 1)[0])
+	server, err := url.Parse(c.Servers[0].URL)
+	must(t, err)
+	policies := manual(t, "Restrict the cluster port", 2)
+	c.sh(t, policies[0]+edit(t, policies[1], "6443", server.Port()))
 	addr := c.pods(t)["highwater-0"].Status.PodIP + ":8401"
 	connect := func() error {
 		conn, err := net.DialTimeout("tcp", addr, 2*time.Second)
@@ -40,6 +45,9 @@ func restrictTheClusterPort(t *testing.T, c *cluster) {
 	}
 	must(t, connect())
 	c.EnforcePolicy(t, "highwater")
+	c.EnforcePolicy(t, "highwater-egress")
+	c.sh(t, "kubectl delete configmap highwater-formed")
+	c.awaitRecord(t)
 	if connect() == nil {
 		t.Errorf("the policy admits a connection to %s from outside the pods", addr)
 	}

@@ -142,24 +142,30 @@ func (c *cluster) highwater(args ...string) *exec.Cmd {
 
 // request sends one request, and decodes a successful response into result unless that is nil.
 func (c *cluster) request(key, method, url, body string, result any) error {
-	request, err := http.NewRequest(method, url, strings.NewReader(body))
-	if err != nil {
-		return err
-	}
-	request.Header.Set("Authorization", "Bearer "+key)
-	response, err := c.client.Do(request)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	text, err := io.ReadAll(response.Body)
-	if response.StatusCode >= http.StatusMultipleChoices {
-		return fmt.Errorf("%s: %s", response.Status, text)
-	}
+	text, err := c.send(key, method, url, body)
 	if err != nil || result == nil {
 		return err
 	}
 	return json.Unmarshal(text, result)
+}
+
+// send returns the body of a successful response.
+func (c *cluster) send(key, method, url, body string) ([]byte, error) {
+	request, err := http.NewRequest(method, url, strings.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	request.Header.Set("Authorization", "Bearer "+key)
+	response, err := c.client.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	if response.StatusCode >= http.StatusMultipleChoices {
+		return nil, fmt.Errorf("%s: %s", response.Status, text)
+	}
+	return text, err
 }
 
 // wantStatus fails the test unless err is a response with this status, and each of the phrases.

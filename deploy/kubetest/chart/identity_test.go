@@ -62,7 +62,7 @@ func TestWorkloadIdentityAdmitsAServiceAccount(t *testing.T) {
 	// Helm deletes the nodes' service account while pods still use it.
 	step(t, "CanBeTurnedOff", func(t *testing.T) {
 		c.underLoad(t, func() {
-			c.sh(t, "helm upgrade highwater deploy/helm/highwater --reuse-values --set workloadIdentity.enabled=false --wait")
+			c.sh(t, "helm upgrade highwater deploy/helm/highwater --reuse-values --set workloadIdentity.enabled=false,recordFormed=false --wait")
 			c.awaitVoters(t, 3)
 		})
 		for name, pod := range c.pods(t) {

@@ -164,6 +164,7 @@ func growVolumes(t *testing.T, c *cluster) {
 		c.sh(t, manual(t, "Grow the volumes", 1)[0])
 		c.sh(t, "kubectl rollout status statefulset highwater")
 	})
+	c.awaitRecord(t) // by the new StatefulSet
 	size := "kubectl get statefulset highwater -o 'jsonpath={.spec.volumeClaimTemplates[0].spec.resources.requests.storage}'"
 	if got := c.sh(t, size); got != "20Gi" {
 		t.Fatalf("new volumes get %s", got)

@@ -36,19 +36,18 @@ func TestUpgradeFromTheLastRelease(t *testing.T) {
 		c.awaitVoters(t, 3)
 		c.wantVersion(t, version.Number)
 	})
-	c.sh(t, "kubectl get configmap highwater-formed")
+	c.awaitRecord(t)
 
 	c.underLoad(t, func() {
 		c.sh(t, edit(t, manual(t, "Roll back", 1)[0], "REVISION", "1"))
 		c.awaitVoters(t, 3)
 		c.wantVersion(t, releaseVersion)
 	})
+	c.replaceAllVolumes(t)
 
-	// The release's chart has no hook that deletes the ConfigMap, which must not keep a new cluster from forming.
-	c.sh(t, manual(t, "Uninstall", 1)[0]+"kubectl delete pvc data-highwater-{0,1,2}; kubectl get configmap highwater-formed")
-	c.sh(t, "helm install highwater deploy/helm/highwater")
+	c.sh(t, manual(t, "Uninstall", 1)[0]+"kubectl delete pvc data-highwater-{0,1,2}\n"+helmInstall)
 	c.awaitVoters(t, 3)
-	c.sh(t, "kubectl get configmap highwater-formed")
+	c.awaitRecord(t)
 }
 
 // The chart sees only an image's tag, so the last release stands in for an older one.
@@ -80,7 +79,7 @@ func TestHelm3KeepsAnOverriddenVariable(t *testing.T) {
 	}
 	c.sh(t, fmt.Sprintf(`chart=%s/deploy/helm/highwater
 		sed -i 's/include "highwater.keepsDuplicates" \./print "true"/' "$chart/templates/_node-env.tpl"
-		helm install highwater "$chart" --set-json 'extraEnv=[%s]'
+		helm install highwater "$chart" --no-hooks --set-json 'extraEnv=[%s]'
 		test "$(kubectl get statefulset highwater -o 'jsonpath={..env[*].name}' | grep -o HIGHWATER_LOG_FORMAT | wc -l)" = 2
 		helm upgrade highwater deploy/helm/highwater --reuse-values --no-hooks`, releasedSource(t), strings.Join(extraEnv, ",")))
 	last := map[string]corev1.EnvVar{}

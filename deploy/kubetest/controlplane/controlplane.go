@@ -73,12 +73,15 @@ func Start(t testing.TB, options Options) *Plane {
 	p.writeCredentials(t)
 	etcd := p.startEtcd(t)
 	// Endpoints cannot be on loopback, and without kubelets, no node sends heartbeats.
-	serverFlag, controllers := "--endpoint-reconciler-type=none", "*,-node-lifecycle-controller"
+	serverFlags, controllers := []string{"--endpoint-reconciler-type=none"}, "*,-node-lifecycle-controller"
 	if options.NodeAddress != "" {
-		serverFlag, controllers = "--kubelet-preferred-address-types=InternalIP", "*"
+		controllers, serverFlags = "*", []string{
+			"--kubelet-preferred-address-types=InternalIP",
+			"--enable-admission-plugins=OwnerReferencesPermissionEnforcement", // as on OpenShift
+		}
 	}
 	for range max(options.APIServers, 1) {
-		p.Servers = append(p.Servers, p.startAPIServer(t, etcd, serverFlag))
+		p.Servers = append(p.Servers, p.startAPIServer(t, etcd, serverFlags...))
 	}
 	if options.NodeAddress != "" {
 		// The scheduler can miss that a pod's claim was bound, and would then try again only after five minutes.

@@ -92,6 +92,16 @@ scaled with kubectl, so the list of members counts too.
 {{- if regexMatch ":v?0\\.([1-9]|1[0-4])\\.0($|[-_@])" . }}true{{ end -}}
 {{- end }}
 
+{{/* Empty if recordFormed is off. */}}
+{{- define "highwater.recordsFormed" -}}
+{{- if ne (toString .Values.recordFormed) "false" }}true{{ end -}}
+{{- end }}
+
+{{/* Empty unless the nodes need a token for the API server. */}}
+{{- define "highwater.callsKubernetes" -}}
+{{- if or (include "highwater.recordsFormed" .) (.Values.workloadIdentity | default dict).enabled }}true{{ end -}}
+{{- end }}
+
 {{/* Fields that all pods share. */}}
 {{- define "highwater.pod" -}}
 enableServiceLinks: false

@@ -7,13 +7,19 @@ and rejoined in between. check.yaml decides whether an upgrade may proceed.
   Helm leaves the release pending after a failed rollback hook.
 - An upgrade needs them only if it lowers replicas.
 - Tools that use helm template render every change as an install, and check.yaml sees no pods. The Job then does that
-  check too. Helm itself never runs the upgrade hooks of an install.
+  check too, unless the list of members shows that nothing is installed yet.
+- Helm itself, which sees the cluster, never runs the upgrade hooks of an install. It stores none, so that a comparison
+  with helm template --is-upgrade finds no change.
 */}}
 {{- $hooks := list "pre-rollback" "post-rollback" }}
-{{- if or .Release.IsInstall (lt (int .Values.replicas) (include "highwater.currentReplicas" . | int)) }}
+{{- $templated := and .Release.IsInstall (not (lookup "v1" "ConfigMap" .Release.Namespace "")) }}
+{{- if or $templated (and .Release.IsUpgrade (lt (int .Values.replicas) (include "highwater.currentReplicas" . | int))) }}
 {{- $hooks = concat $hooks (list "pre-upgrade" "post-upgrade") }}
 {{- end }}
+{{- $small := dict "cpu" "100m" "memory" "128Mi" }}
+{{- $resources := hasKey .Values "hookResources" | ternary .Values.hookResources (dict "requests" $small "limits" $small) }}
 {{- range $hook := $hooks }}
+{{- $checks := and $templated (eq $hook "pre-upgrade") }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -46,14 +52,20 @@ spec:
           env: {{- include "highwater.clientEnv" $ | nindent 12 }}
             {{- if ne $hook "pre-upgrade" }}
             - {name: HIGHWATER_BEST_EFFORT, value: "true"}
-            {{- else if $.Release.IsInstall }}
+            {{- else if $checks }}
             - {name: HIGHWATER_CHECK_RESTART, value: upgrade}
+            - {name: HIGHWATER_ONLY_IF_EXISTS, value: /members/HIGHWATER_JOIN}
             {{- end }}
-          resources:
-            requests: {cpu: 50m, memory: 64Mi}
-            limits: {memory: 128Mi}
+          resources: {{ toJson $resources }}
           volumeMounts:
             - {name: tls, mountPath: /tls, readOnly: true}
+            {{- if $checks }}
+            - {name: members, mountPath: /members, readOnly: true}
+            {{- end }}
       volumes: {{- include "highwater.caVolume" $ | nindent 8 }}
+        {{- if $checks }}
+        - name: members
+          configMap: {name: {{ include "highwater.name" $ }}-members, optional: true}
+        {{- end }}
 {{- end }}
 {{- end }}

@@ -1,0 +1,192 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/json/v2"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/highwater/highwater/httpapi/auth"
+	"github.com/highwater/highwater/internal/textfile"
+	"github.com/highwater/highwater/lease"
+)
+
+const (
+	// recordManually is the value of --record-formed with which a node writes nothing, and only warns.
+	recordManually = "manually"
+	// A node looks this often whether it is ready. The pause after a failed write doubles from there.
+	recordPoll = 250 * time.Millisecond
+	// recordInterval is how often a node writes the record again, because it may have been deleted, or its owners replaced.
+	recordInterval = time.Minute
+	recordTimeout  = 10 * time.Second
+
+	seeFormed = "see Record that the cluster has formed in docs/deploy.md"
+)
+
+// podName matches the name of a StatefulSet's pod, and captures that of the StatefulSet.
+var podName = regexp.MustCompile(`^(.+)-\d+$`)
+
+func (s *Config) checkRecordFormed() error {
+	if s.RecordFormed == "" || s.RecordFormed == recordManually {
+		return nil
+	}
+	if !podName.MatchString(s.NodeID) {
+		return lease.BadRequest("--record-formed", "needs the name of a StatefulSet's pod as --node-id, not %q", s.NodeID)
+	}
+	return auth.CheckURL("--record-formed", s.RecordFormed)
+}
+
+// formedRecord tells Kubernetes that the cluster has existed, in the ConfigMap from which pods get --formed.
+//
+// The StatefulSet and each node's claim own that ConfigMap, so Kubernetes deletes it once all of them are gone, and no
+// sooner. Only the kubelet reads it, so a node starts and serves without the API server.
+type formedRecord struct {
+	api, pod    string
+	credentials string // the directory of the pod's service account
+	formed      bool   // the node was started with --formed
+	logger      hclog.Logger
+	// missing means that the cluster has formed, and that this node knows of no record.
+	missing atomic.Bool
+}
+
+// keep writes the record until ctx ends. A node with --formed does not wait until it is ready, because its claim may
+// be new and empty, and must keep the record through an uninstall.
+func (r *formedRecord) keep(ctx context.Context, ready func() error) {
+	sleep := func(d time.Duration) bool {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(d):
+			return true
+		}
+	}
+	for !r.formed && ready() != nil {
+		if !sleep(recordPoll) {
+			return
+		}
+	}
+	r.missing.Store(!r.formed)
+	if r.api == recordManually {
+		return
+	}
+	for pause, failed := recordPoll, false; ; pause = min(2*pause, recordInterval) {
+		err := r.write(ctx)
+		if err == nil {
+			r.missing.Store(false)
+			pause = recordInterval
+		} else if ctx.Err() == nil && (!failed || r.missing.Load()) {
+			r.logger.Warn("cannot record in Kubernetes that the cluster has formed; retrying", "error", err, "hint", seeFormed)
+		}
+		failed = err != nil
+		if !sleep(pause) {
+			return
+		}
+	}
+}
+
+// warnings omits the error, because every API key can read a node's status.
+func (r *formedRecord) warnings() []string {
+	if !r.missing.Load() {
+		return nil
+	}
+	return []string{"it has not recorded that the cluster has formed, so pods on empty volumes could form another; " + seeFormed}
+}
+
+func (r *formedRecord) addMetric(registry *prometheus.Registry) {
+	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "highwater_formed_unrecorded", Help: "1 while a node with --record-formed has yet to record that the cluster has formed.",
+	}, func() float64 { return float64(len(r.warnings())) }))
+}
+
+type ownerReference struct {
+	APIVersion string `json:"apiVersion"`
+	Kind       string `json:"kind"`
+	Name       string `json:"name"`
+	UID        string `json:"uid"`
+}
+
+// write uses a server-side apply. That merges the owners of all pods and, unlike a POST, lets a Role name what may be created.
+func (r *formedRecord) write(ctx context.Context) error {
+	api, err := r.connect()
+	if err != nil {
+		return err
+	}
+	defer api.client.CloseIdleConnections()
+	name := podName.FindStringSubmatch(r.pod)[1]
+	set := ownerReference{APIVersion: "apps/v1", Kind: "StatefulSet", Name: name}
+	if set.UID, err = api.call(ctx, http.MethodGet, "apis/apps/v1", "statefulsets/"+set.Name, nil); err != nil {
+		return err
+	}
+	claim := ownerReference{APIVersion: "v1", Kind: "PersistentVolumeClaim", Name: "data-" + r.pod}
+	if claim.UID, err = api.call(ctx, http.MethodGet, "api/v1", "persistentvolumeclaims/"+claim.Name, nil); err != nil {
+		return err
+	}
+	body, err := json.Marshal(map[string]any{
+		"apiVersion": "v1", "kind": "ConfigMap", "data": map[string]string{"HIGHWATER_FORMED": "true"},
+		"metadata": map[string]any{"name": name + "-formed", "ownerReferences": []ownerReference{set, claim}},
+	})
+	if err != nil {
+		return err
+	}
+	_, err = api.call(ctx, http.MethodPatch, "api/v1", "configmaps/"+name+"-formed?force=true&fieldManager="+r.pod, body)
+	return err
+}
+
+// kubernetesAPI is the API server, as the pod's service account sees it.
+type kubernetesAPI struct {
+	url, namespace, token string
+	client                *http.Client
+}
+
+// connect reads the credentials each time, because the kubelet rotates them.
+func (r *formedRecord) connect() (*kubernetesAPI, error) {
+	namespace, errNamespace := textfile.Read(filepath.Join(r.credentials, "namespace"))
+	token, errToken := textfile.Read(filepath.Join(r.credentials, "token"))
+	roots, errRoots := textfile.CertPool(filepath.Join(r.credentials, "ca.crt"))
+	if err := errors.Join(errNamespace, errToken, errRoots); err != nil {
+		return nil, err
+	}
+	return &kubernetesAPI{
+		url: strings.TrimSuffix(r.api, "/"), namespace: textfile.CleanSetting(string(namespace)), token: textfile.CleanSetting(string(token)),
+		client: &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}, Timeout: recordTimeout},
+	}, nil
+}
+
+// call returns the UID of an object in the pod's namespace.
+func (k *kubernetesAPI) call(ctx context.Context, method, group, object string, body []byte) (uid string, _ error) {
+	url := fmt.Sprintf("%s/%s/namespaces/%s/%s", k.url, group, k.namespace, object)
+	request, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
+	if err != nil {
+		return "", err
+	}
+	request.Header.Set("Authorization", "Bearer "+k.token)
+	request.Header.Set("Content-Type", "application/apply-patch+yaml")
+	response, err := k.client.Do(request)
+	if err != nil {
+		return "", err
+	}
+	defer response.Body.Close()
+	var got struct {
+		Message  string `json:"message"`
+		Metadata struct {
+			UID string `json:"uid"`
+		} `json:"metadata"`
+	}
+	err = json.UnmarshalRead(io.LimitReader(response.Body, 4<<20), &got)
+	if response.StatusCode/100 != 2 {
+		return "", fmt.Errorf("%s %s: %s: %s", method, object, response.Status, got.Message)
+	}
+	return got.Metadata.UID, err
+}
