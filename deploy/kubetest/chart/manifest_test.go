@@ -6,14 +6,13 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
 )
 
 // The plain manifest has its instructions in a comment, where the commands that install it are indented. It runs in
-// another namespace than kubectl's default, which the recovery script must put in the commands that it prints.
+// another namespace than kubectl's default.
 func TestPlainManifestFormsAClusterAndRecovers(t *testing.T) {
 	c := newCluster(t, options{})
 	c.unevenZones(t)
@@ -23,7 +22,7 @@ func TestPlainManifestFormsAClusterAndRecovers(t *testing.T) {
 	for _, match := range regexp.MustCompile(`(?m)^#   ( {0,4}\S.*\n)`).FindAllStringSubmatch(manifest, -1) {
 		script += match[1]
 	}
-	c.sh(t, script)
+	c.sh(t, script+"kubectl get configmap highwater-formed")
 	c.sh(t, "kubectl -n locks delete pods highwater-{0,1,2}; kubectl -n locks rollout status statefulset highwater")
 	c.wantQuickStart(t, "locks", threePods...)
 	c.wantZones(t, "locks", "a b c")
@@ -33,13 +32,11 @@ func TestPlainManifestFormsAClusterAndRecovers(t *testing.T) {
 	c.Break("highwater-1")
 	c.sh(t, `kubectl -n locks delete pvc/data-highwater-{0,1} pod/highwater-{0,1}
 		kubectl -n locks wait pod/highwater-2 --for=condition=Ready=false --timeout=5m`)
-	recovery := edit(t, regexp.MustCompile(`deploy/helm/recover [^,]*`).FindString(manifest), "NAMESPACE", "locks")
-	commands := printedCommands(t, c.sh(t, recovery+" --yes"))
+	script = edit(t, regexp.MustCompile(`deploy/helm/recover [^,]*`).FindString(manifest), "NAMESPACE", "locks")
+	c.sh(t, script+" --yes")
 	c.ResolveIn("locks")
 	next := "HIGHWATER_API_KEY=$(head -n 1 ~/operator) highwater next orders --tls-ca ~/certs/ca.crt --endpoints https://highwater:8400"
 	c.refused(t, next, "paused")
-	if output := c.sh(t, commands); strings.Contains(output, "warning") {
-		t.Fatal("a printed command warned")
-	}
+	c.sh(t, script+" --yes --resume")
 	c.sh(t, next)
 }

@@ -3,6 +3,7 @@
 package chart
 
 import (
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -12,25 +13,25 @@ import (
 
 func TestMistakesLoseNoData(t *testing.T) {
 	c := install(t, options{})
-	rebuild := manual(t, "Rebuild from a backup", 2)
+	rebuild := recovery(t, "Rebuild from a backup")
+	discard := rebuild + " --discard-data"
 	backUp(t, c)
 	const sequence = "/v1/sequences/newer-than-the-backup"
 	must(t, c.call("PUT", sequence, `{"start":1000}`, nil))
 
 	step(t, "DiscardingTheBackupsOwnCluster", func(t *testing.T) {
-		c.withoutRestart(t, threePods, func() { c.refused(t, rebuild[1], "a backup of the running cluster") })
+		c.withoutRestart(t, threePods, func() { c.refused(t, discard, "a backup of the running cluster") })
 	})
 	step(t, "BackupInADataClaim", func(t *testing.T) {
-		c.refused(t, edit(t, rebuild[1], "backups/", "data-highwater-0/"), "would be deleted")
+		c.refused(t, edit(t, discard, "backups/", "data-highwater-0/"), "would be set aside")
 	})
 	step(t, "MisspelledClaim", func(t *testing.T) {
-		c.refused(t, edit(t, rebuild[1], "backups/", "backup/"), "NotFound")
+		c.refused(t, edit(t, discard, "backups/", "backup/"), "NotFound")
 	})
 	step(t, "MembersWereScaledAway", func(t *testing.T) {
 		c.sh(t, manual(t, "Uninstall", 1)[0]+"kubectl wait pods -l app.kubernetes.io/component=node --for=delete --timeout=5m")
-		c.sh(t, "helm install highwater deploy/helm/highwater --set replicas=1 --no-hooks")
-		c.refused(t, edit(t, manual(t, "Recover from a lost quorum", 1)[0], "--yes", "--yes --survivor highwater-0"),
-			"highwater-1 is still a member")
+		c.sh(t, "helm install highwater deploy/helm/highwater --set replicas=1")
+		c.refused(t, recovery(t, "Recover from a lost quorum"), "a majority of the members has data", "No data was changed")
 		c.sh(t, edit(t, manual(t, "Scale", 2)[1], " --wait", ""))
 		c.awaitVoters(t, 3)
 		must(t, c.call("POST", sequence, "{}", nil))
@@ -38,11 +39,15 @@ func TestMistakesLoseNoData(t *testing.T) {
 	step(t, "RepeatedRebuildCanBeUndone", func(t *testing.T) {
 		c.sh(t, "kubectl scale statefulset highwater --replicas=2; kubectl wait pod/highwater-2 --for=delete --timeout=5m")
 		c.loseVolumes(t, "highwater-0", "highwater-1")
-		c.refused(t, rebuild[0], "data-highwater-2 can be newer than the backup")
-		c.sh(t, printedCommands(t, c.sh(t, rebuild[1])))
+		c.refused(t, rebuild, "highwater-2 has data, which may be newer")
+		c.sh(t, discard)
+		if kept, _ := filepath.Glob(c.volume(t, "data-highwater-2") + "/lost+found/highwater-*/stable.db"); len(kept) != 1 {
+			t.Fatalf("the data that was set aside is %q, want one copy", kept)
+		}
 		testkit.Within(t, patience, "the sequence to start", func() error { return c.call("PUT", sequence, `{"start":2000}`, nil) })
 
-		saved := regexp.MustCompile(`backups/(highwater-before-rebuild-\w+)`).FindStringSubmatch(c.sh(t, rebuild[1]))
+		c.withoutRestart(t, threePods[:2], func() { c.refused(t, discard, "an earlier recovery has resumed that sequence at 20000") })
+		saved := regexp.MustCompile(`backups/(highwater-before-rebuild-\w+)`).FindStringSubmatch(c.sh(t, edit(t, discard, "=20000", "=30000")))
 		if saved == nil {
 			t.Fatal("the discarded cluster was not saved")
 		}

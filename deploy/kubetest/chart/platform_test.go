@@ -74,7 +74,7 @@ func TestChartFitsAPlatformWithRules(t *testing.T) {
 	})
 	step(t, "RecoveryFollowsTheRules", func(t *testing.T) {
 		c.loseQuorum(t)
-		c.sh(t, printedCommands(t, c.sh(t, manual(t, "Recover from a lost quorum", 1)[0])))
+		c.sh(t, recovery(t, "Recover from a lost quorum"))
 		c.witness(t)
 	})
 	step(t, "FivePodsFitInThreeZones", func(t *testing.T) {

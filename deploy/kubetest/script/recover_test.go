@@ -1,5 +1,5 @@
-// Package script checks that deploy/helm/recover understands the output of the binary. The script deletes volumes
-// because of that output, and CI does not run the tests of the chart.
+// Package script runs the parts of deploy/helm/recover that change data with the real binary, because CI does not run the
+// tests of the chart.
 package script
 
 import (
@@ -15,53 +15,96 @@ import (
 	"github.com/highwater/highwater/internal/version"
 )
 
-// local loads the script, and replaces Kubernetes with the current directory, where each claim is a subdirectory.
+// local loads the script, and replaces Kubernetes with the current directory, where each claim is a subdirectory and
+// each annotation a file. The pod that would set the claim $INTERRUPT aside fails.
 const local = `source "$SCRIPT"
-name=highwater replicas=3 floor=auto force=false
-kube() { if [ "$2" = persistentvolumeclaims ]; then printf 'persistentvolumeclaim/%s\n' data-*; else echo Bound; fi; }
+parse_arguments highwater default --yes "$@"
+replicas=3
+kube() { [ "$2" != persistentvolumeclaims ] || printf '%s Bound\n' data-*; }
+scale() { :; }
+note() { echo "$2" > "$1"; }
+noted() { [ ! -e "$1" ] || cat "$1"; }
 run() {
-  local arguments=("${@:3}")
-  status=0
-  output=$(HIGHWATER_DATA_DIR=$1 highwater "${arguments[@]/#\/backup/$2}" 2>&1) || status=$?
+  local arguments=("${@:3}") code=0
+  [ "$1 $4" != "${INTERRUPT-} set-aside" ] || fail interrupted
+  output=$(HIGHWATER_DATA_DIR=$1 highwater "${arguments[@]/#\/backup/$2}" 2>&1) || code=$?
+  take_result "$3" "$code"
 }
-exec 2>&1
+choose_survivor
+make_new_cluster
 `
 
-func TestRecoverReadsTheOutputOfTheBinary(t *testing.T) {
+func TestRecoverChoosesAndSetsAsideWithTheBinary(t *testing.T) {
 	dir := t.TempDir()
-	for _, claim := range []string{"data-highwater-0", "data-highwater-1", "backups"} {
+	for _, claim := range []string{"data-highwater-0", "data-highwater-1", "data-highwater-2", "backups"} {
 		testkit.Must(t, os.Mkdir(filepath.Join(dir, claim), 0o700))
 	}
 	serveAndBackUp(t, filepath.Join(dir, "data-highwater-1"), filepath.Join(dir, "backups/daily"))
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, "data-highwater-2/stable.db"), []byte("corrupt"), 0o600))
 
-	for _, c := range []struct{ script, want string }{
-		{"check_version; echo $output", `highwater v\d+\.\d+\..*`},
-		{
-			"inspect_volumes; echo $members",
-			`data-highwater-0: empty\ndata-highwater-1: cluster [0-9a-f]{8,}, term [1-9]\d*, entries up to [1-9]\d*\n"highwater-1"`,
-		},
-		{
-			`{ inspect_volumes; backup=backups/daily; verify_backup; } > /dev/null; echo "${candidates/$origin/SAME}"`,
-			`\d+ \d+ highwater-1 SAME\n`,
-		},
-		// The binary's advice for machines must not appear among the script's own.
-		{"recover_volume highwater-1 ''", `\{.*"leases_ended":1\}\nRecovered highwater-1 as cluster [0-9a-f]{8,}\. .*\nTokens continue above \d{15}\. .*`},
-		{
-			"recover_volume highwater-0 backups --from-backup /backup/daily",
-			`\{.*"frozen":.*\}\nRecovered highwater-0 as cluster [0-9a-f]{8,}\. .*\nTokens continue above \d{15}\. .*\nNever start the old cluster.*`,
-		},
+	// Each run finds what the one before has left.
+	for _, c := range []struct{ flags, interrupt, want string }{
+		{"", "", `highwater-0: empty\nhighwater-1: cluster \w+, term [1-9]\d*, index [1-9].*highwater-2: .*a majority of the members has data`},
+		{"--without-backup", "", `highwater-1 has data, which may be newer.*highwater-2 has data, which may be newer`},
+		{"--survivor highwater-2", "", `highwater-2 has no data that can be read`},
+		{"--survivor highwater-1", "data-highwater-2", `Recovered highwater-1: .*"leases_ended":1,"paused":true.*interrupted`},
+		{"", "", `Recovered highwater-1: .*Moved the files of highwater-2 to data-highwater-2/lost\+found/highwater-.*Starting`},
+		{"--from-backup backups/daily --discard-data", "data-highwater-1", `Recovered highwater-0: .*"paused":true.*interrupted`},
+		{"", "", `an interrupted run was rebuilding the cluster from backups/daily`},
+		{"--from-backup backups/daily", "", `Moved the files of highwater-0.*Recovered highwater-0.*Moved the files of highwater-1.*Starting`},
+		{"--without-backup --discard-data", "", `highwater-1: empty\nhighwater-2: empty.*Recovered highwater-0: .*"paused":true.*Starting`},
 	} {
-		cmd := testbin.Command(t, nil, "bash", "-c", local+c.script)
-		cmd.Dir, cmd.Env = dir, append(cmd.Env, "SCRIPT="+testkit.Path("deploy/helm/recover"))
-		if got := testkit.Run(t, cmd); !regexp.MustCompile("^" + c.want + "\n$").MatchString(got) {
-			t.Errorf("%s printed:\n%swant:\n%s", c.script, got, c.want)
+		cmd := testbin.Command(t, nil, append([]string{"bash", "-c", local, "test"}, strings.Fields(c.flags)...)...)
+		cmd.Dir, cmd.Env = dir, append(cmd.Env, "SCRIPT="+testkit.Path("deploy/helm/recover"), "INTERRUPT="+c.interrupt)
+		got, err := cmd.CombinedOutput()
+		if !regexp.MustCompile("(?s)"+c.want).Match(got) || (err == nil) != strings.HasSuffix(c.want, "Starting") {
+			t.Fatalf("with %q, the script returned %v, and printed:\n%swant:\n%s", c.flags, err, got, c.want)
+		}
+	}
+	if kept, _ := filepath.Glob(filepath.Join(dir, "data-*/lost+found/*/stable.db")); len(kept) != 4 {
+		t.Errorf("the data that was set aside is %q, want four copies", kept)
+	}
+}
+
+// bash runs commands with the script's functions.
+func bash(t *testing.T, commands string) (string, error) {
+	cmd := testbin.Command(t, nil, "bash", "-c", `source "$SCRIPT"; `+commands)
+	cmd.Dir, cmd.Env = t.TempDir(), append(cmd.Env, "SCRIPT="+testkit.Path("deploy/helm/recover"))
+	output, err := cmd.CombinedOutput()
+	return string(output), err
+}
+
+func TestRecoverRefusesAStartThatItHasUsed(t *testing.T) {
+	got, err := bash(t, `try() { output=$(highwater recover-volumes check-starts ${result:+--earlier=$result} "$@" 2>&1) && code=0 || code=$?; take_result check $code; }
+		try --sequence a=100; try --sequence b=5; try --sequence a=101; echo accepted; try --sequence b=5`)
+	if !regexp.MustCompile(`(?s)accepted.*b=5: an earlier recovery has resumed`).MatchString(got) || err == nil {
+		t.Errorf("check-starts printed %q and returned %v, want a refusal of only the last start", got, err)
+	}
+}
+
+func TestRecoverContinuesOnlyWithThePausedClustersOwnSource(t *testing.T) {
+	for _, c := range []struct{ isPaused, flags, want string }{
+		{"true", "", "continues=1"},
+		{"true", "--from-backup b/daily --discard-data", "continues=1"},
+		{"true", "--from-backup b/weekly", "comes from another source"},
+		{"true", "--survivor highwater-1", "comes from another source"},
+		{"true", "--token-floor 7", "too late for --token-floor"},
+		{"true", "--from-backup b/weekly --discard-data", "continues=."},
+		{"false", "--from-backup b/daily --discard-data", "continues=."},
+		{"false", "--without-backup --discard-data", "has a quorum"},
+		{"false", "", "has a quorum"},
+	} {
+		got, _ := bash(t, `parse_arguments highwater default --yes `+c.flags+`; finish_recovery() { `+c.isPaused+`; }
+			noted() { echo b/daily; }; ready=highwater-0; check_running_cluster; echo "continues=${continues-}."`)
+		if !strings.Contains(got, c.want) {
+			t.Errorf("paused: %s; with %q, the script printed %q, want %q", c.isPaused, c.flags, got, c.want)
 		}
 	}
 }
 
 // pods replaces Kubernetes with a list of pods, of which highwater-0 stays ready until the file noticed exists.
 const pods = `source "$SCRIPT"
-name=highwater namespace=default discard=
+name=highwater namespace=default
 kubectl() {
   case $3:$4 in
     get:pods) echo "other-0 True"; echo "highwater-1 False"; [ -e noticed ] || echo "highwater-0 True" ;;
@@ -74,12 +117,10 @@ exec 2>&1
 
 func TestRecoverAsksANodeForTheQuorum(t *testing.T) {
 	for _, c := range []struct{ script, want string }{
-		{"health() { echo ready; }", "recover: the cluster has a quorum, according to highwater-0\n"},
-		{"health() { echo ready; }; discard=1", "continues with 'highwater-0'"},
+		{"health() { echo ready; }", "continues with 'highwater-0'"},
 		{"health() { touch noticed; return 1; }", "continues with ''"},
 		{"health() { touch noticed; exec sleep 1h; }; exec_seconds=1", "continues with ''"},
 		{"health() { exec sleep 1h; }; exec_seconds=0 notice_seconds=0", "stays ready, but: no response within 0 s\n"},
-		{"health() { echo ready; }", "Asking highwater-0 whether the cluster has a quorum"},
 		{"health() { echo Forbidden; return 1; }; notice_seconds=0", "cannot tell whether the cluster has a quorum: highwater-0 stays ready, but: Forbidden\n"},
 	} {
 		cmd := exec.Command("bash", "-c", pods+c.script+`; check_quorum; echo "continues with '$ready'"`)
@@ -91,14 +132,10 @@ func TestRecoverAsksANodeForTheQuorum(t *testing.T) {
 	}
 }
 
-func TestRecoverRefusesAnImageThatIsTooOld(t *testing.T) {
-	for release, refused := range map[string]bool{"v0.1.0": true, "v0.14.0": true, version.Oldest: false, "v0.100.0": false, "v1.2.0": false} {
-		cmd := exec.Command("bash", "-c", `source "$SCRIPT"; run() { status=0 output="highwater $0 (commit)"; }; check_version`, release)
-		cmd.Env = append(os.Environ(), "SCRIPT="+testkit.Path("deploy/helm/recover"))
-		got, err := cmd.CombinedOutput()
-		if refused != (err != nil) || refused != strings.Contains(string(got), "requires an image of "+version.Oldest) {
-			t.Errorf("for %s, check_version printed %q and returned %v, want a refusal: %t", release, got, err, refused)
-		}
+func TestRecoverRefusesAnImageWithoutItsCommands(t *testing.T) {
+	got, err := bash(t, `output=$(highwater recover-volumez 2>&1) || true; output=${output//volumez/volumes}; take_result check 2`)
+	if err == nil || !strings.Contains(got, "requires an image of v0.17.0") {
+		t.Errorf("for an unknown command, the script printed %q and returned %v, want it to name the release", got, err)
 	}
 }
 
@@ -111,39 +148,38 @@ func TestChartAndPackageNameTheOldestRelease(t *testing.T) {
 	}
 }
 
-func TestRecoverPausesByDefault(t *testing.T) {
-	for flag, want := range map[string]string{"": "true\n", "--pause": "true\n", "--no-pause": "false\n"} {
-		cmd := exec.Command("bash", "-c", `source "$SCRIPT"; parse_arguments highwater default --yes `+flag+`; echo $pause`)
-		cmd.Env = append(os.Environ(), "SCRIPT="+testkit.Path("deploy/helm/recover"))
-		if got := testkit.Run(t, cmd); got != want {
-			t.Errorf("with %q, pause is %q, want %q", flag, got, want)
+func TestRecoverChecksItsFlags(t *testing.T) {
+	for flags, want := range map[string]string{
+		"":                                   "pause=true",
+		"--pause":                            "pause=true",
+		"--no-pause":                         "pause=false",
+		"--no-pause --resume":                "--no-pause cannot be combined",
+		"--no-pause --sequence=a=1":          "--no-pause cannot be combined",
+		"--no-pause --without-backup":        "--no-pause cannot be combined",
+		"--sequence invoices":                "--sequence must be NAME=START",
+		"--guard --resume":                   "--guard must be a guard's target",
+		"--from-backup ./missing":            "must be a file that exists",
+		"--from-backup daily":                "must be CLAIM/FILE or ./FILE",
+		"--from-backup b/f --without-backup": "--without-backup cannot be combined",
+		"--discard-data":                     "--discard-data requires",
+	} {
+		if got, _ := bash(t, `parse_arguments highwater default --yes `+flags+`; echo pause=$pause`); !strings.Contains(got, want) {
+			t.Errorf("with %q, the script printed %q, want %q", flags, got, want)
 		}
 	}
 }
 
 func TestRecoverRetriesReadingAPodsOutput(t *testing.T) {
-	cmd := exec.Command("bash", "-c", `source "$SCRIPT"
-		name=highwater pod_labels= pod_fields= container_fields=
+	got, err := bash(t, `name=highwater pod_labels= pod_fields= container_fields= volumes= mounts=
 		kube() {
 			case $1 in
 				get) echo 0 ;;
 				logs) if [ -e reset ]; then echo complete; else touch reset; echo partial; return 1; fi ;;
 			esac
 		}
-		run '' '' version; echo "$status $output"`)
-	cmd.Dir, cmd.Env = t.TempDir(), append(os.Environ(), "SCRIPT="+testkit.Path("deploy/helm/recover"))
-	if got, want := testkit.Run(t, cmd), "0 complete\n"; got != want {
-		t.Errorf("after a connection was reset, run gave %q, want %q", got, want)
-	}
-}
-
-// An application that starts its own sequence unfreezes it, so the plan's list does not show which sequences are safe.
-func TestRecoverWarnsOfEverySequenceWithoutAStart(t *testing.T) {
-	cmd := exec.Command("bash", "-c", `source "$SCRIPT"; pause=true was_paused= name=n namespace=ns service=url; print_next_steps`)
-	cmd.Env = append(os.Environ(), "SCRIPT="+testkit.Path("deploy/helm/recover"))
-	advice, _, _ := strings.Cut(strings.Join(strings.Fields(testkit.Run(t, cmd)), " "), "finish-recovery --yes")
-	if want := "a second time, even if the plan freezes the sequence or does not list it"; !strings.Contains(advice, want) {
-		t.Errorf("before the command that finishes the recovery, the script printed %q, want %q", advice, want)
+		run '' '' version; echo "$output"`)
+	if want := "complete\n"; got != want || err != nil {
+		t.Errorf("after a connection was reset, run gave %q and %v, want %q", got, err, want)
 	}
 }
 
@@ -157,17 +193,4 @@ func serveAndBackUp(t *testing.T, dataDir, backup string) {
 	testbin.Run(t, env, testbin.Current(t), "snapshot", "save", backup)
 	node.Signal(t, os.Interrupt)
 	node.Wait(t)
-}
-
-// Most of these errors need a damaged or half-joined node, so this test looks for them in the source.
-func TestRecoverMatchesErrorsThatExist(t *testing.T) {
-	phrases := regexp.MustCompile(`\*'([^']+)'\*`).FindAllStringSubmatch(testkit.Read(t, "deploy/helm/recover"), -1)
-	if len(phrases) != 4 {
-		t.Fatalf("the script matches %q, want four errors", phrases)
-	}
-	for _, phrase := range phrases {
-		if !strings.Contains(testkit.Read(t, "cluster/recover.go"), phrase[1]) {
-			t.Errorf("the script matches %q, which cluster/recover.go no longer has", phrase[1])
-		}
-	}
 }
