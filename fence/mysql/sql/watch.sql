@@ -13,6 +13,8 @@ CREATE TABLE IF NOT EXISTS fence.watched (
 --
 -- On MySQL, reading information_schema fixes the transaction's snapshot, which a claim must not do. So there the helpers
 -- call it, just before they commit. Its variables have that schema's character set, so that indexes can be used.
+-- There fence.watched must be read in that snapshot too, or a table that was guarded since would seem to lack triggers.
+-- MariaDB's information_schema is always current, and its claim must take no snapshot, so it uses a locking read.
 --
 -- A locking read of all of fence.watched would make every installation on the server wait for this
 -- transaction. So the tables are taken from the grants of fence_owner, which stay with a table's name.
@@ -41,7 +43,7 @@ BEGIN
         IF v_count > 0 THEN
           SELECT COUNT(*) INTO v_count FROM fence.watched
            WHERE table_schema = v_schema AND table_name = v_table AND LEFT(p_resource, LENGTH(prefix)) = prefix
-            LOCK IN SHARE MODE;
+            /*M! LOCK IN SHARE MODE */;
         END IF;
         IF v_count > 0 THEN
           CALL fence.refuse(5,

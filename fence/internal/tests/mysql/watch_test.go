@@ -3,6 +3,7 @@
 package mysql_test
 
 import (
+	"database/sql"
 	"errors"
 	"fmt"
 	"os/exec"
@@ -80,6 +81,18 @@ func TestClaimsIgnoreATableThatNeedsNoTriggers(t *testing.T) {
 	d.install(o)
 	d.exec(swap)
 	app.ok(d.claim(42, "A"))
+}
+
+func TestTableGuardedDuringABlockHasLostNoTriggers(t *testing.T) {
+	d := guarded(t)
+	d.exec("CREATE TABLE later LIKE invoices")
+	ctx := fence.WithToken(t.Context(), fence.Token{Resource: d.name + "/A", Number: 41})
+	testkit.Must(t, fencemysql.InTx(ctx, d.server.Open(t, d.app, d.name), nil, func(tx *sql.Tx) error {
+		err := tx.QueryRowContext(ctx, "SELECT COUNT(*) FROM plain").Scan(new(int)) // fixes the snapshot
+		d.install(d.options("later", "id"))
+		t.Cleanup(func() { d.uninstallTable("later") })
+		return err
+	}))
 }
 
 func TestCheckForLostTriggersFixesNoSnapshot(t *testing.T) {
