@@ -44,16 +44,50 @@ func TestRebuiltClusterTellsTheLostNodesToExit(t *testing.T) {
 	})
 }
 
+func TestLostNodesExitEvenIfTheyHaveElectedALeader(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
+		c := startCluster(t, 3, nil)
+		old := c.leader().ClusterID()
+		for _, name := range c.names {
+			c.kill(name)
+		}
+		c.rebuildAlone("n3", old)()
+		time.Sleep(time.Minute)
+		c.net.isolate("n3", "n1", "n2")
+		c.start("n1")
+		c.start("n2")
+		c.waitReady("n1", "n2")
+		c.net.healAll()
+		c.ended("n1", "was removed from the cluster")
+		c.ended("n2", "was removed from the cluster")
+		c.mustAcquire(c.node("n3"), "r", time.Hour)
+	})
+}
+
 func TestRehearsalAtAMembersAddressDoesNotStopTheCluster(t *testing.T) {
+	testRehearsal(t, func(connect, resume func()) {
+		connect()
+		time.Sleep(2 * time.Second)
+		resume()
+	})
+}
+
+func TestRehearsalThatIsResumedBeforeItIsReachableDoesNotStopTheCluster(t *testing.T) {
+	testRehearsal(t, func(connect, resume func()) {
+		resume()
+		time.Sleep(time.Minute)
+		connect()
+	})
+}
+
+// testRehearsal rebuilds a running cluster at the address of its stopped member, where the others cannot reach it yet.
+func testRehearsal(t *testing.T, steps func(connect, resume func())) {
 	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, nil)
 		leader, name := c.leader(), c.follower().cfg.NodeID
 		c.kill(name)
 		c.net.isolate(name, c.others(name)...) // as a rebuild forms its cluster elsewhere
-		resume := c.rebuildAlone(name, leader.ClusterID())
-		c.net.healAll()
-		time.Sleep(2 * time.Second)
-		resume()
+		steps(c.net.healAll, c.rebuildAlone(name, leader.ClusterID()))
 		time.Sleep(time.Minute)
 		for _, other := range c.others(name) { // a node without a leader calls every member
 			c.kill(other)

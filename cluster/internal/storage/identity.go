@@ -133,6 +133,13 @@ func (s *Store) AddReplaced(ids []string) error {
 	return s.update(func(r *record) { r.Replaces = slices.Concat(r.Replaces, ids) })
 }
 
+// RemoveReplaced undoes AddReplaced for one cluster.
+func (s *Store) RemoveReplaced(id string) error {
+	return s.update(func(r *record) {
+		r.Replaces = slices.DeleteFunc(slices.Clone(r.Replaces), func(other string) bool { return other == id })
+	})
+}
+
 // Diverged returns why the node is quarantined, or "".
 func (s *Store) Diverged() string { return s.record.Load().Diverged }
 

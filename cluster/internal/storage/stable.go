@@ -181,6 +181,8 @@ const (
 	NoteRemovals Note = "HighwaterRemovals" // from each removed server to a time before its removal
 	// NotePredecessors has the clusters that this one is yet to replace.
 	NotePredecessors Note = "HighwaterPredecessors"
+	// NoteTakeover says when this cluster replaced them.
+	NoteTakeover Note = "HighwaterTakeover"
 	// NoteRefusedSequences has the sequences that applications have asked for during a pause.
 	NoteRefusedSequences Note = "HighwaterRefusedSequences"
 
