@@ -72,6 +72,12 @@ func TestPythonServicesKeepTheirBehaviour(t *testing.T) {
 		"test_once")
 }
 
+func TestCeleryApplicationsKeepTheirBehaviour(t *testing.T) {
+	t.Parallel()
+	testkit.Requires(t, python)
+	unittest(t, nil, "test_celery")
+}
+
 func TestPythonKeepsWhatSQLiteStatementsDo(t *testing.T) {
 	testkit.Requires(t, python)
 	t.Parallel()
