@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/redistest"
 )
 
 var typeScriptPage = testkit.Path("clients/typescript/README.md")
@@ -89,4 +90,9 @@ server_round_robin = 1
 		return err == nil && conn.Close() == nil
 	})
 	return u.String()
+}
+
+func TestBullMQApplicationsKeepTheirBehaviour(t *testing.T) {
+	t.Parallel()
+	run(t, []string{"BROKER=" + redistest.Start(t).Addr()}, "node", nodeScript(t, "flows.test.js"))
 }
