@@ -16,10 +16,11 @@ import (
 	"github.com/highwater/highwater/internal/version"
 )
 
-// installRelease installs the last release's chart and binary, whose image has the tag.
+// installRelease installs the last release's chart and binary, whose image has the tag. The chart is edited to accept any.
 func installRelease(t *testing.T, tag string) *cluster {
 	c := newCluster(t, options{images: []nodes.Image{releasedImage(t, tag)}})
 	c.sh(t, fmt.Sprintf("cd %q; PATH=%q:$PATH\n", releasedSource(t), filepath.Dir(testbin.ReleasedAt(t, testbin.Latest())))+
+		`sed -i 's/include "highwater.isTooOld" $image/false/' deploy/helm/highwater/templates/_helpers.tpl`+"\n"+
 		edit(t, manual(t, "Install", 1)[0], version.Number, tag))
 	c.connect(t)
 	c.awaitVoters(t, 3)
