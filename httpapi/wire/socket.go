@@ -13,10 +13,11 @@ import (
 // private to Highwater's clients. A change to it needs a new SocketProtocol.
 const (
 	// SocketPath is where a client opens a socket. It asks with HEAD first, because a proxy may close a connection on
-	// which it refuses an upgrade. A node that would accept the socket responds with SocketProtocol.
+	// which it refuses an upgrade. A node that would accept the socket, and knows SocketToHTTP, responds with
+	// SocketProtocol.
 	SocketPath = "/v1/socket"
 	// SocketProtocol is the WebSocket's subprotocol.
-	SocketProtocol = "highwater.2"
+	SocketProtocol = "highwater.1"
 	// SocketEnds is the handshake's header that has the connection's two addresses as the client sees them: its own,
 	// a space and the node's.
 	SocketEnds = "Highwater-Connection"
