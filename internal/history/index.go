@@ -72,6 +72,7 @@ type index struct {
 	restores  []*Record // that may have been carried out
 
 	holds       map[lease.Token]*Record
+	blocks      map[lease.Token]bool      // see showsBlock
 	revocations map[lease.Token][]*Record // that may have been carried out
 
 	faults, stalls, watches, events []*Record
@@ -90,6 +91,7 @@ func buildIndex(records []Record, f *findings) *index {
 		sessions:  map[string]*session{},
 
 		holds:       map[lease.Token]*Record{},
+		blocks:      map[lease.Token]bool{},
 		revocations: map[lease.Token][]*Record{},
 	}
 	for i := range records {
@@ -98,6 +100,8 @@ func buildIndex(records []Record, f *findings) *index {
 				f.add("I1", evidence{other, r}, "token %d was issued twice", r.Token)
 			}
 			x.holds[r.Token] = r
+		} else if showsBlock(r) {
+			x.blocks[cmp.Or(r.HeldToken, r.Token)] = true
 		}
 	}
 	for i := range records {
@@ -159,7 +163,7 @@ func (x *index) file(r *Record, f *findings) {
 		if r.Outcome != Refused {
 			x.revocations[r.Token] = append(x.revocations[r.Token], r)
 		}
-		if x.holds[r.Token] == nil { // the other requests of a managed lease are not recorded
+		if x.holds[r.Token] == nil && !x.blocks[r.Token] { // the grant of a managed lease or a block is not recorded
 			x.responses[r.Name] = append(x.responses[r.Name], r)
 		}
 	case OpFault:
