@@ -67,6 +67,29 @@ func TestDisastersRepeatNothing(t *testing.T) {
 	})
 }
 
+func TestRecoveryKeepsWhatOnlyMemoryHas(t *testing.T) {
+	c := install(t, options{})
+	const sequence, rebuild = "/v1/sequences/orders", "deploy/helm/recover highwater default --yes --from-backup ~/backup"
+	c.sh(t, "kubectl exec highwater-0 -- highwater snapshot save - > ~/old; cp ~/old ~/backup")
+	must(t, c.call("PUT", sequence, `{"start":1000}`, nil))
+	must(t, c.call("POST", sequence, "{}", nil))
+	for _, pod := range threePods {
+		c.sh(t, "rm -r "+c.volume(t, "data-"+pod)+"/*")
+	}
+	for _, pod := range threePods {
+		c.awaitDown(t, pod)
+	}
+	c.withoutRestart(t, threePods, func() { c.refused(t, rebuild, "disappeared in highwater-0, highwater-1, highwater-2") })
+
+	save := manual(t, "Save a pod whose files have disappeared", 2)
+	c.sh(t, "cd\n"+save[0]+"cp highwater-0.backup backup\n"+edit(t, save[1], "highwater-0", "highwater-{0,1,2}"))
+	if output := c.sh(t, rebuild); !strings.Contains(output, `"frozen":["orders"]`) {
+		t.Fatal("the new cluster lacks the sequence that only the pods' memory had")
+	}
+	c.sh(t, rebuild+" --resume --sequence orders=20000")
+	c.awaitVoters(t, 3)
+}
+
 func TestRecoveryWithoutPauseWarnsAndServes(t *testing.T) {
 	c := install(t, options{})
 	w := c.witness(t)

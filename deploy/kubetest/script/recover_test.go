@@ -66,9 +66,9 @@ func TestRecoverChoosesAndSetsAsideWithTheBinary(t *testing.T) {
 	}
 }
 
-// bash runs commands with the script's functions.
+// bash runs commands with the script's functions, and never the real kubectl.
 func bash(t *testing.T, commands string) (string, error) {
-	cmd := testbin.Command(t, nil, "bash", "-c", `source "$SCRIPT"; `+commands)
+	cmd := testbin.Command(t, nil, "bash", "-c", `source "$SCRIPT"; kubectl() { echo "unexpected: kubectl $*" >&2; exit 9; }; `+commands)
 	cmd.Dir, cmd.Env = t.TempDir(), append(cmd.Env, "SCRIPT="+testkit.Path("deploy/helm/recover"))
 	output, err := cmd.CombinedOutput()
 	return string(output), err
@@ -128,6 +128,26 @@ func TestRecoverAsksANodeForTheQuorum(t *testing.T) {
 		got, err := cmd.Output()
 		if continues := strings.HasPrefix(c.want, "continues"); !strings.Contains(string(got), c.want) || continues != (err == nil) {
 			t.Errorf("with %s, check_quorum printed %q and returned %v, want %q", c.script, got, err, c.want)
+		}
+	}
+}
+
+// quiet replaces all that main does in Kubernetes before it stops the pods.
+const quiet = `read_statefulset() { replicas=3 state=untouched; }; check_quorum() { :; }; remove_pod() { :; }
+stop_pods() { echo stops; exit; }; finish() { echo finishes; exit; }
+kube() { :; }; run() { result= output=; }; noted() { :; }; ready=
+`
+
+func TestRecoverStopsNoPodThatHasTheOnlyCopy(t *testing.T) {
+	for problem, want := range map[string]string{
+		"no leader":               "stops",
+		"no response within 10 s": "stops",
+		"the node's files have disappeared from /data": "the files have disappeared in highwater-2\n",
+	} {
+		got, err := bash(t, quiet+`ask_pod() { [ "$1" != highwater-2 ] || echo "`+problem+`"; return 1; }
+			parse_arguments highwater default --yes --from-backup b/daily --discard-data; main`)
+		if !strings.Contains(got, want) || (err == nil) != (want == "stops") {
+			t.Errorf("with a pod that says %q, the script printed %q and returned %v, want %q", problem, got, err, want)
 		}
 	}
 }
