@@ -86,7 +86,8 @@ func TestRecoveryKeepsWhatOnlyMemoryHas(t *testing.T) {
 	if output := c.sh(t, rebuild); !strings.Contains(output, `"frozen":["orders"]`) {
 		t.Fatal("the new cluster lacks the sequence that only the pods' memory had")
 	}
-	c.sh(t, rebuild+" --resume --sequence orders=20000")
+	c.refused(t, "cp ~/old ~/backup; "+rebuild+" --resume --sequence orders=20000", "comes from another source")
+	c.sh(t, "cp ~/highwater-0.backup ~/backup; "+rebuild+" --resume --sequence orders=20000")
 	c.awaitVoters(t, 3)
 }
 

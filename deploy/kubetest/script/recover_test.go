@@ -19,7 +19,7 @@ import (
 // each annotation a file. The pod that would set the claim $INTERRUPT aside fails.
 const local = `source "$SCRIPT"
 parse_arguments highwater default --yes "$@"
-replicas=3
+replicas=3 contents=
 kube() { [ "$2" != persistentvolumeclaims ] || printf '%s Bound\n' data-*; }
 scale() { :; }
 note() { echo "$2" > "$1"; }
@@ -95,7 +95,7 @@ func TestRecoverContinuesOnlyWithThePausedClustersOwnSource(t *testing.T) {
 		{"false", "", "has a quorum"},
 	} {
 		got, _ := bash(t, `parse_arguments highwater default --yes `+c.flags+`; finish_recovery() { `+c.isPaused+`; }
-			noted() { echo b/daily; }; ready=highwater-0; check_running_cluster; echo "continues=${continues-}."`)
+			noted() { echo b/daily; }; ready=highwater-0 contents=; check_running_cluster; echo "continues=${continues-}."`)
 		if !strings.Contains(got, c.want) {
 			t.Errorf("paused: %s; with %q, the script printed %q, want %q", c.isPaused, c.flags, got, c.want)
 		}
@@ -148,6 +148,20 @@ func TestRecoverStopsNoPodThatHasTheOnlyCopy(t *testing.T) {
 			parse_arguments highwater default --yes --from-backup b/daily --discard-data; main`)
 		if !strings.Contains(got, want) || (err == nil) != (want == "stops") {
 			t.Errorf("with a pod that says %q, the script printed %q and returned %v, want %q", problem, got, err, want)
+		}
+	}
+}
+
+func TestRecoverTellsBackupsOfOneNameApart(t *testing.T) {
+	for checksum, want := range map[string]string{"01": "finishes", "02": "comes from another source"} {
+		got, _ := bash(t, quiet+`scale() { :; }; finish_recovery() { :; }
+			note() { echo "$2" > "$1"; }; noted() { [ ! -e "$1" ] || cat "$1"; }
+			run() { result= output="daily: intact, 9 bytes, 2 records, checksum $checksum"$'\n'"cluster c1, taken at"; }
+			parse_arguments highwater default --yes --from-backup b/daily
+			(checksum=01 holders= survivor=highwater-0 replicas=3; verify_backup; make_new_cluster) > /dev/null
+			checksum=`+checksum+` ready=highwater-0; main`)
+		if !strings.Contains(got, want) {
+			t.Errorf("after a rebuild from checksum 01, the script printed %q for %s, want %q", got, checksum, want)
 		}
 	}
 }
