@@ -217,6 +217,21 @@ func TestRecoverRetriesReadingAPodsOutput(t *testing.T) {
 	}
 }
 
+func TestRecoverSaysWhyItCannotSendABackup(t *testing.T) {
+	got, err := bash(t, `name=highwater pod_labels= pod_fields= container_fields= volumes= mounts= source=/dev/null
+		await() { "${@:2}"; }
+		kube() {
+			case $* in
+				get*running*) echo yes ;;
+				attach*) echo Forbidden >&2; return 1 ;;
+			esac
+		}
+		run '' '' snapshot inspect -`)
+	if want := "cannot send /dev/null to a pod: Forbidden"; !strings.Contains(got, want) || err == nil {
+		t.Errorf("without permission to attach, run printed %q and returned %v, want %q", got, err, want)
+	}
+}
+
 func serveAndBackUp(t *testing.T, dataDir, backup string) {
 	api, peers := testkit.FreeAddr(t), testkit.FreeAddr(t)
 	node := testkit.Start(t, testbin.Command(t, nil, testbin.Current(t), "serve", "--node-id=highwater-1", "--data-dir="+dataDir,
