@@ -8,10 +8,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/creack/pty"
 
+	"github.com/highwater/highwater/deploy/kubetest/chart/nodes"
 	"github.com/highwater/highwater/deploy/kubetest/controlplane"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // recovery returns a block of the manual that ends with the script. The command confirms its plan, has no guard, and
@@ -87,8 +90,12 @@ func TestRecoveryKeepsWhatOnlyMemoryHas(t *testing.T) {
 		t.Fatal("the new cluster lacks the sequence that only the pods' memory had")
 	}
 	c.refused(t, "cp ~/old ~/backup; "+rebuild+" --resume --sequence orders=20000", "comes from another source")
-	c.sh(t, "cp ~/highwater-0.backup ~/backup; "+rebuild+" --resume --sequence orders=20000")
+	guard, mark := c.guardWithAHighMark(t)
+	c.sh(t, "cp ~/highwater-0.backup ~/backup; "+rebuild+" --resume --sequence orders=20000 --guard "+guard)
 	c.awaitVoters(t, 3)
+	if token := c.grant(t); token <= mark {
+		t.Fatalf("got the token %d, want one above the guard's mark %d", token, mark)
+	}
 }
 
 func TestRecoveryWithoutPauseWarnsAndServes(t *testing.T) {
@@ -141,6 +148,25 @@ func TestRecoveryJustAfterMachinesHaveDied(t *testing.T) {
 		kubectl exec highwater-0 -- highwater resume --endpoints `+endpoint)
 	w.awaitProgress(t)
 	c.awaitVoters(t, 3)
+}
+
+// guardWithAHighMark starts a Redis server that pods can reach. No cluster gets to its mark within an hour.
+func (c *cluster) guardWithAHighMark(t *testing.T) (target string, mark int64) {
+	port := fmt.Sprint(testkit.FreePort(t))
+	start(t, controlplane.Command("redis-server", "--bind", nodes.Gateway, "--port", port, "--protected-mode", "no",
+		"--dir", t.TempDir(), "--appendonly", "yes", "--appendfsync", "always")).AwaitOutput(t, "Ready to accept", 1)
+	target, mark = "redis://"+nodes.Gateway+":"+port, time.Now().Add(time.Hour).Unix()<<18
+	c.sh(t, fmt.Sprintf("highwater fence install %s; redis-cli -e -u %[1]s FCALL fence_enter 1 {a}:fence %d worker", target, mark))
+	return target, mark
+}
+
+// grant returns the token of a new lease.
+func (c *cluster) grant(t *testing.T) int64 {
+	var got struct{ Token int64 }
+	testkit.Within(t, patience, "a grant", func() error {
+		return c.call("POST", "/v1/leases/probe", `{"holder":"probe","ttl_ms":1000}`, &got)
+	})
+	return got.Token
 }
 
 // loseQuorum leaves only highwater-2 with its data.
