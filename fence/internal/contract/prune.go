@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fence"
-	"github.com/highwater/highwater/fence/internal/prune"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/testkit"
 )
@@ -88,10 +87,17 @@ func oldAndLive(f Pruner) {
 	f.wantState(fmt.Sprint(1, next.Number))
 }
 
+// pruneBatch is the number of marks that a prune removes in one statement.
+const pruneBatch = 500
+
+func floorMoved(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "another command has changed the minimum mark")
+}
+
 // overtaken leases a resource that the first prune is about to remove, and lets a second raise the floor above it.
 func overtaken(f Pruner) {
 	const perLease = 16
-	for i := range prune.BatchSize/perLease + 1 {
+	for i := range pruneBatch/perLease + 1 {
 		var names []string
 		for j := range perLease {
 			names = append(names, fmt.Sprintf("bulk/%d/%d", i, j))
@@ -102,14 +108,14 @@ func overtaken(f Pruner) {
 	f.Finish("newest")
 	var live []fence.Token
 	r, err := f.Prune(f.t.Context(), fence.Prune{Cluster: f.Cluster, Progress: func(p fence.Pruned) {
-		if p.Removed == prune.BatchSize && live == nil {
+		if p.Removed == pruneBatch && live == nil {
 			live = f.Acquire("z")
 			f.Finish("newest")
 			f.MustPrune(fence.Prune{})
 		}
 	}})
-	if !errors.Is(err, prune.ErrFloorMoved) || r.Removed != prune.BatchSize {
-		f.t.Fatalf("Prune returned %+v, %v; want one batch, then ErrFloorMoved", r, err)
+	if !floorMoved(err) || r.Removed != pruneBatch {
+		f.t.Fatalf("Prune returned %+v, %v; want one batch, then an error that the floor has moved", r, err)
 	}
 	f.Want(nil, live...)
 }
@@ -170,7 +176,7 @@ func concurrent(f Pruner) {
 		pruners.Go(func() {
 			for n := 0; n < rounds/2 && !f.t.Failed(); {
 				r, err := f.Prune(ctx, fence.Prune{Cluster: f.Cluster})
-				if err != nil && !errors.Is(err, prune.ErrFloorMoved) && !errors.Is(err, fence.ErrBusy) {
+				if err != nil && !floorMoved(err) && !errors.Is(err, fence.ErrBusy) {
 					f.t.Error(err)
 				}
 				if r.Removed > 0 {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client"
-	"github.com/highwater/highwater/cmd/highwater/internal/setting"
+	"github.com/highwater/highwater/internal/clientenv"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -45,13 +45,13 @@ receipt() {
 // application is a command that asks each node in turn for a token and for values of two sequences, and prints them.
 // It retries a request with the same idempotency key for as long as it takes.
 func application() {
-	trusted, err := setting.TLSFiles{CA: os.Getenv("HIGHWATER_TLS_CA")}.Load()
+	trusted, err := clientenv.TLSFiles{CA: os.Getenv("HIGHWATER_TLS_CA")}.Load()
 	if err != nil {
 		log.Fatal(err)
 	}
 	var nodes []*client.Client
 	for endpoint := range strings.SplitSeq(os.Getenv("HIGHWATER_ENDPOINTS"), ",") {
-		c, err := client.New(client.Config{Endpoints: []string{endpoint}, APIKey: setting.APIKey(), TLS: trusted, OneAttempt: true})
+		c, err := client.New(client.Config{Endpoints: []string{endpoint}, APIKey: clientenv.APIKey(), TLS: trusted, OneAttempt: true})
 		if err != nil {
 			log.Fatal(err)
 		}

@@ -4,19 +4,17 @@ package manual
 
 import (
 	"fmt"
-	"io"
 	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/highwater/highwater/cmd/highwater/internal/server"
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
 )
 
 // This test runs the console blocks of the docs, one after the other in one shell,
-// against a new development cluster, and compares what they print.
+// against a new cluster whose tokens start at 1, as those of highwater dev do, and compares what they print.
 func TestDocsPrintWhatTheyShow(t *testing.T) {
 	t.Parallel()
 	testkit.SkipIfShort(t, "starts the binary")
@@ -28,9 +26,7 @@ func TestDocsPrintWhatTheyShow(t *testing.T) {
 
 func runDoc(t *testing.T, page string) {
 	t.Parallel()
-	cluster, err := server.Dev{Nodes: 3, LogLevel: "off", RaftTimeout: time.Second}.Start(t.Context(), io.Discard)
-	must(t, err)
-	defer func() { must(t, cluster.Close()) }()
+	cluster := clustertest.Start(t, clustertest.Config{Args: []string{"--raft-timeout=1s", "--token-floor=0"}})
 	waiting := map[string]int{}
 	sh := newShell(t, nil, "HIGHWATER_ENDPOINTS="+strings.Join(cluster.Endpoints(), ","))
 	sh.follow(page, nil, func(_, c string) string {
