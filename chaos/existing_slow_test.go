@@ -17,12 +17,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/chaos/internal/nginxtest"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/launcher"
 	"github.com/highwater/highwater/internal/shell"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/clustertest"
+	"github.com/highwater/highwater/internal/testkit/nginxtest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 

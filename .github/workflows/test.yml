@@ -84,6 +84,6 @@ jobs:
       - name: Test, and fail if a test is skipped
         shell: bash # with pipefail
         run: |
-          runuser -u tester -- go test -v -timeout 40m ./clients/internal/tests \
+          runuser -u tester -- go -C test test -v -timeout 40m ./clients/scenarios \
             -run 'PythonHolds|PythonTransactions|PythonRandom|FencedBlocks/python' | tee /tmp/log
           grep -q -e '--- PASS' /tmp/log && ! grep -e '--- SKIP' /tmp/log

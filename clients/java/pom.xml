@@ -219,7 +219,7 @@
     <profile>
       <id>comparison</id>
       <modules>
-        <module>../../scripts/comparison/workers/java</module>
+        <module>../../test/bench/workers/java</module>
       </modules>
     </profile>
   </profiles>

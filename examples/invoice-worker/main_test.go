@@ -8,7 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-// fence/internal/tests/fencepgx runs the example on PostgreSQL.
+// test/guards/fencepgx runs the example on PostgreSQL.
 func TestSQLiteRejectsTheLateWrite(t *testing.T) {
 	testkit.SkipIfShort(t, "waits for a lease to expire")
 	t.Parallel()

@@ -58,4 +58,4 @@ package fencehttp
 //  2. closingWriter (duplex.go) ends the client's connection if the response precedes the end of the body.
 //  3. metadataWriter (s3.go) spells the names of S3's metadata in lower case.
 //
-// A change to any of this needs a row in the table of fence/internal/tests/fencehttp/conversations.
+// A change to any of this needs a row in the table of test/guards/fencehttp/conversations.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fence/fencehttp"
-	"github.com/highwater/highwater/fence/internal/cost"
+	"github.com/highwater/highwater/internal/testkit/cost"
 )
 
 func TestTokensOnEveryPath(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 
 // isolate runs its arguments in new namespaces, after the commands in $ISOLATED_SETUP. go list first downloads what the
 // binary needs.
-const isolate = `go list -deps github.com/highwater/highwater/cmd/highwater > /dev/null
+const isolate = `go list -C "$ISOLATED_ROOT" -deps ./cmd/highwater > /dev/null
 exec unshare --map-root-user --net --pid --mount-proc --kill-child sh -ec '
 	ip link set lo up
 	eval "$ISOLATED_SETUP"
@@ -24,7 +24,7 @@ func Isolated(m *testing.M, setup string) {
 	}
 	sh, err := exec.LookPath("sh")
 	if err == nil {
-		err = syscall.Exec(sh, append([]string{"sh", "-ec", isolate, "sh"}, os.Args...), append(os.Environ(), "ISOLATED_SETUP="+setup))
+		err = syscall.Exec(sh, append([]string{"sh", "-ec", isolate, "sh"}, os.Args...), append(os.Environ(), "ISOLATED_ROOT="+root, "ISOLATED_SETUP="+setup))
 	}
 	fmt.Fprintln(os.Stderr, "cannot isolate the tests:", err)
 	os.Exit(1)

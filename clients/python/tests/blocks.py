@@ -1,4 +1,4 @@
-"""Runs fenced blocks for internal/testkit/blocktest, whose type Runner describes the protocol."""
+"""Runs fenced blocks for test/clients/internal/blocktest, whose type Runner describes the protocol."""
 
 import asyncio
 import inspect

@@ -1,6 +1,6 @@
 """The driver of the behaviour scenarios, for the real and testing clients.
 
-clients/internal/tests/driver_test.go has its protocol.
+test/clients/scenarios/driver_test.go has its protocol.
 """
 
 import asyncio

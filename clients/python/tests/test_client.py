@@ -1,4 +1,4 @@
-"""Behaviour that is specific to this client. clients/internal/tests/python_test.go provides the cluster."""
+"""Behaviour that is specific to this client. test/clients/scenarios/python_test.go provides the cluster."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""Each helper on each guard. clients/internal/tests/python_test.go provides the databases."""
+"""Each helper on each guard. test/clients/scenarios/python_test.go provides the databases."""
 
 import os
 import sqlite3

@@ -1,4 +1,4 @@
-"""The scenario worker, blocking or asyncio. clients/internal/tests/worker_test.go describes its protocol."""
+"""The scenario worker, blocking or asyncio. test/clients/scenarios/worker_test.go describes its protocol."""
 
 import asyncio
 import contextlib

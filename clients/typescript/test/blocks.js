@@ -1,4 +1,4 @@
-// Runs fenced blocks for internal/testkit/blocktest, whose type Runner describes the protocol. The argument is the page
+// Runs fenced blocks for test/clients/internal/blocktest, whose type Runner describes the protocol. The argument is the page
 // with the recipes.
 
 import { EventEmitter, on, once } from "node:events";

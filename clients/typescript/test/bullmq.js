@@ -1,4 +1,4 @@
-// The BullMQ worker of the manual, or a trigger. clients/internal/tests/jobsite_test.go judges it.
+// The BullMQ worker of the manual, or a trigger. test/clients/scenarios/jobsite_test.go judges it.
 
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";

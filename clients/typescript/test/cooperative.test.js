@@ -1,4 +1,4 @@
-// The helpers on a table that a job shares. clients/internal/tests/cooperative_test.go provides the servers.
+// The helpers on a table that a job shares. test/clients/scenarios/cooperative_test.go provides the servers.
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";

@@ -1,4 +1,4 @@
-// The behaviour driver. clients/internal/tests/driver_test.go describes its protocol.
+// The behaviour driver. test/clients/scenarios/driver_test.go describes its protocol.
 
 import { once } from "node:events";
 import { createInterface } from "node:readline";

@@ -1,4 +1,4 @@
-// BullMQ's own features under leasedWorker. clients/internal/tests/lostjobs_test.go checks that no job is lost.
+// BullMQ's own features under leasedWorker. test/clients/scenarios/lostjobs_test.go checks that no job is lost.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";

@@ -1,4 +1,4 @@
-// fenced and present against the real guard. clients/internal/tests/typescript_test.go provides the servers.
+// fenced and present against the real guard. test/clients/scenarios/typescript_test.go provides the servers.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";

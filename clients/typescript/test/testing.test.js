@@ -1,4 +1,4 @@
-// What only TestClient does. clients/internal/tests/behaviour_test.go compares it with the real client.
+// What only TestClient does. test/clients/scenarios/behaviour_test.go compares it with the real client.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";

@@ -1,4 +1,4 @@
-// The scenario worker. clients/internal/tests/worker_test.go describes its protocol.
+// The scenario worker. test/clients/scenarios/worker_test.go describes its protocol.
 
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";

@@ -1,4 +1,4 @@
-"""The Celery application of the manual, as a worker or a trigger. clients/internal/tests/jobsite_test.go judges it."""
+"""The Celery application of the manual, as a worker or a trigger. test/clients/scenarios/jobsite_test.go judges it."""
 
 import os
 import sys

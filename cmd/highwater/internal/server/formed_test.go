@@ -20,7 +20,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-// fakeAPIServer refuses requests while forbidden is set. deploy/kubetest/chart tests the record on a real one.
+// fakeAPIServer refuses requests while forbidden is set. test/kubernetes/chart tests the record on a real one.
 type fakeAPIServer struct {
 	forbidden atomic.Bool
 	requests  atomic.Int64

@@ -22,7 +22,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.function.Function;
 
-/** The behaviour driver. clients/internal/tests/driver_test.go describes its protocol. */
+/** The behaviour driver. test/clients/scenarios/driver_test.go describes its protocol. */
 public final class Driver {
   static final PrintStream OUT = new PrintStream(System.out, true, UTF_8);
 

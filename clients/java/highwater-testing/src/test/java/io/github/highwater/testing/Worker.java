@@ -16,7 +16,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CountDownLatch;
 
-/** The scenario worker. clients/internal/tests/worker_test.go describes its protocol. */
+/** The scenario worker. test/clients/scenarios/worker_test.go describes its protocol. */
 public final class Worker {
   private final Map<String, Object> job;
   private final CountDownLatch finished = new CountDownLatch(1);

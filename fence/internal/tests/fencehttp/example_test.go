@@ -1,1 +1,0 @@
-../../../fencehttp/example_test.go

@@ -1,1 +1,0 @@
-../../../fencemysql/example_test.go

@@ -1,1 +1,0 @@
-../../../fencepgx/example_test.go

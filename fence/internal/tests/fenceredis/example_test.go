@@ -1,1 +1,0 @@
-../../../fenceredis/example_test.go

@@ -1,1 +1,0 @@
-../../../fencesqlite/example_test.go

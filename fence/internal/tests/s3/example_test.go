@@ -1,1 +1,0 @@
-../../../s3/example_test.go

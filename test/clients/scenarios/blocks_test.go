@@ -1,0 +1,146 @@
+//go:build !java
+
+package tests
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/test/clients/internal/blocktest"
+)
+
+// blockHelper names a helper, its kinds of database, and the steps for which its library has no call.
+type blockHelper struct {
+	name, kinds, lacks string
+	// mayEndWith lists steps that commit, and that a block under an enforcing guard can still end with.
+	mayEndWith string
+}
+
+// isLimit reports whether the manual lists a result among those that the helper can get wrong.
+func (h blockHelper) isLimit(r blocktest.Result) bool {
+	switch h.name {
+	case "asyncpg", "wrapper":
+		return r.HidesCommit()
+	case "psycopg", "psycopg2", "async-psycopg":
+		return r.RollsBackAfterCommit()
+	case "pymysql", "mysqlclient", "autocommit", "joined", "mysql2", "knex-mysql2":
+		return r.DeadlockHidesCommit()
+	}
+	return false
+}
+
+// outcomeAfter returns the outcome of a block that ends with a step of mayEndWith.
+func (h blockHelper) outcomeAfter(step string, db *blocktest.Database) blocktest.Outcome {
+	commits := step == "commit" || db.Kind == "mysql"
+	if commits && db.Guard == "cooperative" && h.name != "knex" { // Knex itself refuses statements after a commit
+		return blocktest.Unknown
+	}
+	return blocktest.Success
+}
+
+// checkGenerated runs the bodies that mostly break the rules.
+func (h blockHelper) checkGenerated(t *testing.T, db *blocktest.Database, helper blocktest.Helper) {
+	if testkit.ByTier(false, false, true) || db.Guard == "cooperative" {
+		blocktest.CheckExcept(t, db, helper, h.isLimit, strings.Fields(h.lacks)...)
+	}
+	for step := range strings.FieldsSeq(h.mayEndWith) {
+		want := h.outcomeAfter(step, db)
+		r := blocktest.Run(t, db, helper, []string{"write", step})
+		if err := blocktest.Judge(r); err != nil || r.Outcome != want {
+			t.Errorf("a block that ends with %s: got %+v (%v), want %s", step, r, err, want)
+		}
+	}
+}
+
+var (
+	// onlySwept are variants of other helpers, from which they differ only after a fault.
+	onlySwept = []string{"orm", "session-other-driver"}
+	// ormRecipes leave the commit to an ORM of TypeScript.
+	ormRecipes = []string{"knex", "typeorm", "sequelize", "drizzle-orm", "kysely", "postgres", "@prisma"}
+)
+
+func TestFencedBlocksReportWhatWasSaved(t *testing.T) {
+	testkit.Requires(t, python)
+	t.Parallel()
+	slow := testkit.ByTier(false, false, true)
+	databases := append(blocktest.Databases(t), blocktest.TLSDatabases(t)...)
+	check := func(t *testing.T, find func(string) blocktest.Helper, helpers []blockHelper) {
+		for _, h := range helpers {
+			for _, db := range databases {
+				if !slices.Contains(strings.Fields(h.kinds), db.Kind) {
+					continue
+				}
+				name, inTier := h.name+"/"+db.String(), slow || db.Guard == "cooperative"
+				if (inTier || h.mayEndWith != "") && !db.TLS && !slices.Contains(onlySwept, h.name) {
+					t.Run("generated/"+name, func(t *testing.T) { h.checkGenerated(t, db, find(h.name)) })
+				}
+				if inTier && h.name != "raw" { // which differs from "sql" only in how it breaks the rules
+					sweep := blocktest.Sweep{
+						Helper: find(h.name), Lacks: strings.Fields(h.lacks), CommitsThroughORM: slices.Contains(ormRecipes, h.name),
+					}
+					t.Run("sweep/"+name, func(t *testing.T) { sweep.Check(t, db) })
+				}
+			}
+		}
+	}
+	const savepoints = "savepoint nest "
+	const all = "postgresql mysql sqlite"
+
+	t.Run("go", func(t *testing.T) {
+		check(t, goHelper, testkit.First(3, []blockHelper{
+			{"sql", all, savepoints + "begin close", "truncate"},
+			{"pgx", "postgresql", "nest", ""},
+			{"raw", "mysql sqlite", "close", ""},
+			{"orm", "mysql", savepoints, ""},
+		}))
+	})
+
+	script := testkit.Path("clients/python/tests/blocks.py")
+	t.Run("python", func(t *testing.T) {
+		check(t, blocktest.Start(t, python, script).Helper, testkit.First(5, []blockHelper{
+			{"session", all, "", ""},
+			{"django", all, "", ""},
+			{"psycopg2", "postgresql", savepoints, "commit"},
+			{"pymysql", "mysql", savepoints, "commit"},
+			{"sqlite3", "sqlite", savepoints, ""},
+			{"psycopg", "postgresql", "savepoint", "commit"},
+			{"mysqlclient", "mysql", savepoints, "commit"},
+			{"autocommit", all, savepoints, ""},
+			{"joined", all, savepoints + "export", ""},
+			{"connection", all, "", ""},
+			{"session-other-driver", "postgresql mysql", "", ""},
+			{"joined-session", all, "export", ""},
+			{"asyncpg", "postgresql", "", "commit"},
+			{"async-psycopg", "postgresql", "savepoint", ""},
+			{"async-session", "postgresql", "", ""},
+		}))
+	})
+	if slow {
+		t.Run("strict", func(t *testing.T) {
+			check(t, blocktest.Start(t, "env", strict, python, script).Helper, []blockHelper{{"session", "mysql", "", ""}})
+		})
+	}
+
+	t.Run("typescript", func(t *testing.T) {
+		// node-postgres streams only with another package, and the manual rules out its timeout where an ORM rolls back.
+		const faults = "stream timeout "
+		const control = faults + "begin commit rollback close"
+		runner := blocktest.Start(t, "env", "PRISMA_MODULES="+nodeTools+"/prisma/node_modules",
+			"node", nodeScript(t, "blocks.js"), typeScriptPage)
+		check(t, runner.Helper, testkit.First(3, []blockHelper{
+			{"pg", "postgresql", savepoints + "stream", "commit"},
+			{"mysql2", "mysql", savepoints, ""},
+			{"knex", "postgresql", faults + "begin close", "commit"},
+			{"wrapper", "postgresql", savepoints + "stream", "commit"},
+			{"knex-mysql2", "mysql", savepoints + faults + "close", ""},
+			{"typeorm", "postgresql", "stream close", ""},
+			{"sequelize", "postgresql", faults + "begin close", ""},
+			{"drizzle-orm", "postgresql", faults + "begin commit close savepoint", ""},
+			{"kysely", "postgresql", savepoints + control, ""},
+			{"postgres", "postgresql", control + " savepoint sql-undo", ""}, // it continues only after its own savepoints
+			{"@prisma", "postgresql", control + " savepoint", ""},
+		}))
+	})
+}

@@ -1,0 +1,1 @@
+../../../fence/example_test.go

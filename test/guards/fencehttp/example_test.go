@@ -1,0 +1,1 @@
+../../../fence/fencehttp/example_test.go

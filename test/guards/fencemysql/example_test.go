@@ -1,0 +1,1 @@
+../../../fence/fencemysql/example_test.go

@@ -1,0 +1,1 @@
+../../../fence/fencepgx/example_test.go

@@ -1,0 +1,1 @@
+../../../fence/fenceredis/example_test.go

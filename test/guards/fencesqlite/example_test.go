@@ -1,0 +1,1 @@
+../../../fence/fencesqlite/example_test.go

@@ -1,0 +1,1 @@
+../../../fence/s3/example_test.go
