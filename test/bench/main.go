@@ -1,4 +1,4 @@
-// Command comparison is the program behind scripts/compare. It is a separate module, so that etcd and the peers'
+// Command bench is the program behind scripts/compare. It is a separate module, so that etcd and the peers'
 // clients are not dependencies of Highwater.
 package main
 

@@ -1,5 +1,3 @@
-//go:build integration || slow
-
 // Package compat tests this checkout against the data that each release wrote, and against the command line and HTTP
 // API of those that may run beside it. scripts/apidiff checks the Go API, and package chaos a mixed-version cluster.
 package compat

@@ -1,4 +1,4 @@
-package repotest
+package repo
 
 import (
 	"encoding/json"

@@ -1,6 +1,6 @@
 //go:build linux
 
-package repotest
+package repo
 
 import (
 	"os"

@@ -1,6 +1,6 @@
-// Package integration tests the Go client against nodes, load balancers and other processes. These tests are apart
+// Package goclient tests the Go client against nodes, load balancers and other processes. These tests are apart
 // from package client because go mod tidy downloads whatever the tests of an imported package need.
-package integration
+package goclient
 
 import (
 	"context"

@@ -1,6 +1,6 @@
 //go:build slow && !java
 
-package tests
+package scenarios
 
 import (
 	"testing"

@@ -1,6 +1,6 @@
 //go:build java
 
-package tests
+package scenarios
 
 import (
 	"os"

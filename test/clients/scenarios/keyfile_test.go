@@ -1,4 +1,4 @@
-package tests
+package scenarios
 
 import (
 	"fmt"

@@ -1,5 +1,5 @@
-// Package tests runs the Go, Java, Python and TypeScript clients as processes, against real clusters.
-package tests
+// Package scenarios runs the Go, Java, Python and TypeScript clients as processes, against real clusters.
+package scenarios
 
 import (
 	"flag"

@@ -1,5 +1,3 @@
-//go:build integration || slow
-
 // Package tenancy tests, with real processes, that one API key cannot stop the others.
 package tenancy
 

@@ -1,5 +1,3 @@
-//go:build integration || slow
-
 // Package buckets runs the recipe of docs/guards/s3.md on MinIO, with real tools.
 package buckets
 

@@ -1,5 +1,3 @@
-//go:build integration || slow
-
 package fencemysql_test
 
 import (

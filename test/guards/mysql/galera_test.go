@@ -1,4 +1,4 @@
-//go:build (integration || slow) && !mysql
+//go:build !mysql
 
 package mysql_test
 

@@ -1,5 +1,3 @@
-//go:build integration || slow
-
 package postgres_test
 
 import (

@@ -1,4 +1,4 @@
-//go:build (integration || slow) && !nopartman
+//go:build !nopartman
 
 package postgres_test
 

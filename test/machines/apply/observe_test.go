@@ -1,6 +1,6 @@
-//go:build (integration || slow) && linux
+//go:build linux
 
-package tests
+package apply
 
 import (
 	"context"

@@ -1,6 +1,6 @@
 //go:build slow && linux
 
-package tests
+package apply
 
 import (
 	"slices"

@@ -1,5 +1,3 @@
-//go:build integration || slow
-
 // Package conversations checks that a request through the proxy behaves as it does without it.
 //
 // Each of the conversations runs with each of the services: first directly, and then through each of the proxies, with
