@@ -1,4 +1,4 @@
-# The README's commands, go vet, govulncheck, CI's part of three stages, and the Python client's transactions.
+# The README's commands, go vet, govulncheck, CI's part of two stages, the PostgreSQL guard and the Python client's transactions.
 # CONTRIBUTING.md describes the other tests.
 name: Test
 
@@ -57,9 +57,13 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - run: apt-get update
-      - run: apt-get install -y --no-install-recommends postgresql postgresql-15-partman pgbouncer mariadb-server procps
+      - run: apt-get install -y --no-install-recommends postgresql postgresql-15-partman pgbouncer procps
       - run: useradd --create-home tester && chown -R tester .
-      - run: runuser -u tester -- scripts/test-all --ci --no-install postgres
+      - name: Test, and fail if a test is skipped
+        shell: bash # with pipefail
+        run: |
+          runuser -u tester -- go -C test test -v -timeout 40m ./guards/{postgres,fence,fencepgx} | tee /tmp/log
+          grep -q -e '--- PASS' /tmp/log && ! grep -e '--- SKIP' /tmp/log
 
   python:
     runs-on: ubuntu-latest

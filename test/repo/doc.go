@@ -1,3 +1,3 @@
 // Package repo checks the repository as a whole: which packages may import which, and that the manual's links,
-// paths, cited tests and quoted messages exist. Its tests only read files, so they are quick.
+// paths, cited tests and quoted messages exist.
 package repo

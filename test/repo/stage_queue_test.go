@@ -35,11 +35,12 @@ func TestQueueRunsEveryStageOnceInItsSlots(t *testing.T) {
 	out := s.replaceStages(`
 		among "$stage" "${self_sufficient[@]}" || [ -e "$out/installed" ]
 		echo "$stage" >> "$out/ran"
-		among "$stage" "${computing[@]}" && return
+		among "$stage" "${idle[@]}" && return
+		[ "$stage" != kubernetes ] || $ci || return 0
 		# Two stages must meet at the pipe, and no third may start while they run.
 		mkdir "$out/1" 2> /dev/null && mine=1 || { mkdir "$out/2" && mine=2; }
 		[ "$stage" != cluster ] || cat "$out/pipe"
-		[ "$stage" != go-client ] || echo > "$out/pipe"
+		[ "$stage" != repo ] || echo > "$out/pipe"
 		rmdir "$out/$mine"`, `touch $out/installed`)
 	testkit.Must(t, syscall.Mkfifo(out+"/pipe", 0o600))
 	for _, args := range []string{"--ci", ""} {
@@ -70,25 +71,26 @@ func TestContinueSkipsOnlyWhatHasPassedOnTheSameFiles(t *testing.T) {
 		[ ! -e "$out/$stage" ] || . "$out/$stage"`, "")
 	want := func(when, args, during, want string, passes bool) {
 		t.Helper()
-		testkit.Must(t, os.WriteFile(out+"/docs", []byte(during), 0o644))
-		printed, err := s.testAll(args + " lint docs server")
+		testkit.Must(t, os.WriteFile(out+"/repo", []byte(during), 0o644))
+		printed, err := s.testAll(args + " lint repo unit")
 		if got := strings.Join(words(t, out+"/ran"), " "); got != want || (err == nil) != passes {
 			t.Fatalf("%s, test-all %s returned %v and ran %q, want %q:\n%s", when, args, err, got, want, printed)
 		}
 	}
-	want("at first", "--continue", "kill $$; kill $BASHPID", "lint docs", false)
-	want("after an interruption", "--continue", "false", "docs server", false)
-	want("after a failure", "--continue", "", "docs", true)
+	want("at first", "--continue", "kill $$; kill $BASHPID", "lint repo", false)
+	want("after an interruption", "--continue", "false", "repo unit", false)
+	want("after a failure", "--continue", "", "repo", true)
 	s.git("add .")
 	s.git("commit -m same")
 	want("after a commit of the same files", "--continue", "", "", true)
-	want("in the other tier", "--continue --ci", "", "lint docs server", true)
-	want("without the flag", "", "false", "lint docs server", false)
-	want("after a failure that followed a success", "--continue", "", "docs", true)
+	want("with another sample", "--continue --sample=all", "", "lint repo unit", true)
+	want("in the other tier", "--continue --ci", "", "lint repo unit", true)
+	want("without the flag", "", "false", "lint repo unit", false)
+	want("after a failure that followed a success", "--continue", "", "repo", true)
 	s.write("untracked", "")
-	want("with a new file", "--continue", "echo edit > untracked", "lint docs server", true)
+	want("with a new file", "--continue", "echo edit > untracked", "lint repo unit", true)
 	s.write("untracked", "")
-	want("after an edit during the run was undone", "--continue", "", "docs server", true)
+	want("after an edit during the run was undone", "--continue", "", "repo unit", true)
 }
 
 // This runs the real go test.
@@ -103,15 +105,15 @@ import (
 
 func TestSlow(*testing.T) { time.Sleep(20 * time.Millisecond) }
 `)
-	out := s.replaceStages(`go_test ./slow; HIGHWATER_VARIANT=1 go_test ./slow; [ -e "$out/passes" ]`, "")
-	printed, err := s.testAll("docs")
+	out := s.replaceStages(`go_test . ./slow; HIGHWATER_VARIANT=1 go_test . ./slow; [ -e "$out/passes" ]`, "")
+	printed, err := s.testAll("repo")
 	if err == nil || strings.Count(printed, "DONE 1 tests") != 2 {
-		t.Fatalf("test-all docs returned %v, want a failure after two runs of go test:\n%s", err, printed)
+		t.Fatalf("test-all repo returned %v, want a failure after two runs of go test:\n%s", err, printed)
 	}
 	testkit.Must(t, os.WriteFile(filepath.Join(out, "passes"), nil, 0o644))
-	printed, err = s.testAll("--continue docs")
-	want := regexp.MustCompile(`(already passed: go test ./slow\n){2}(?s:.*)== slowest tests\nslow TestSlow \d`)
+	printed, err = s.testAll("--continue repo")
+	want := regexp.MustCompile(`(already passed in .: go test ./slow\n){2}(?s:.*)== slowest tests\nslow TestSlow \d`)
 	if err != nil || !want.MatchString(printed) {
-		t.Errorf("test-all --continue docs returned %v, want output that matches %s:\n%s", err, want, printed)
+		t.Errorf("test-all --continue repo returned %v, want output that matches %s:\n%s", err, want, printed)
 	}
 }

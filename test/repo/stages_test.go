@@ -5,8 +5,10 @@ package repo
 import (
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -26,7 +28,6 @@ func newStagesSandbox(t *testing.T) stagesSandbox {
 		s.write(name, testkit.Read(t, name))
 	}
 	s.write("go.mod", "module sandbox\n")
-	s.write("fence/internal/tests/mysql/main_test.go", "package mysql\n")
 	s.git("init --initial-branch=main")
 	s.git("add .")
 	s.git("commit -m first")
@@ -77,8 +78,7 @@ func TestArgumentsChooseStagesOrAreRefused(t *testing.T) {
 		{"--ci", "\ncluster", "\nfuzz", false},
 		{"--ci fuzz", "CI runs no part of stage fuzz", "STAGE", true},
 		{"lnit", "unknown argument lnit", "STAGE", true},
-		{"changed mian", "mian is not a commit", "STAGE", true},
-		{"changed", "no file differs from main", "STAGE", false},
+		{"--sample=some", "--sample takes all or a whole number", "STAGE", true},
 	} {
 		out, err := s.testAll("--list " + c.args)
 		if (err != nil) != c.fails || !strings.Contains(out, c.want) || strings.Contains(out, c.unwanted) {
@@ -87,51 +87,10 @@ func TestArgumentsChooseStagesOrAreRefused(t *testing.T) {
 	}
 }
 
-func TestChangedPathsChooseTheirStages(t *testing.T) {
-	s := newStagesSandbox(t)
-	want := func(args, want string) {
-		t.Helper()
-		if got := s.listed(args); got != want {
-			t.Errorf("test-all %s chose %q, want %q", args, got, want)
-		}
-	}
-	s.write("docs/a page.md", "# New\n")
-	want("changed", "docs")
-	s.git("switch -c work")
-	s.git("add .")
-	s.git("commit -m second")
-	s.git("switch main")
-	s.write("chaos/new.go", "package chaos\n")
-	s.git("add .")
-	s.git("commit -m ahead")
-	s.git("switch work")
-	s.git("mv fence/internal/tests/mysql/main_test.go unknown.go")
-	want("changed", "lint docs server mysql")
-	want("changed HEAD", "lint server mysql")
-	s.write("fence/internal/tests/mysql/parse_test.go", "package mysql\n\nfunc FuzzParse(f *testing.F) {}\n")
-	want("changed HEAD", "lint server mysql fuzz")
-	want("--ci changed HEAD", "lint server mysql")
-	s.git("update-ref refs/remotes/origin/main HEAD")
-	want("changed", "lint server mysql fuzz")
-}
-
-func TestChangedPackageChoosesTheStagesOfItsImporters(t *testing.T) {
-	s := newStagesSandbox(t)
-	s.write("internal/durable/sync.go", "package durable\n")
-	s.write("cluster/internal/storage/store.go", "package storage\n\nimport _ \"sandbox/internal/durable\"\n")
-	s.write("cluster/node_test.go", "package cluster\n\nimport _ \"sandbox/cluster/internal/storage\"\n")
-	s.git("add .")
-	s.git("commit -m second")
-	s.write("internal/durable/sync.go", "// Package durable has changed.\npackage durable\n")
-	if got, want := s.listed("changed"), "lint server cluster simulation chaos compat"; got != want {
-		t.Errorf("test-all changed chose %q, want %q", got, want)
-	}
-}
-
 func TestFailedStageIsReportedAndLaterOnesRun(t *testing.T) {
 	s := newStagesSandbox(t)
-	s.write("bin/go", "#!/bin/sh\n")
-	s.write("scripts/simulate", "#!/bin/sh\nexit 1\n")
+	s.write("test/simulation/stage.sh", "false\ntrue\n")
+	s.write("test/cluster/stage.sh", "$ci && return\nfalse\n")
 	out, err := s.testAll("--ci simulation cluster")
 	want := regexp.MustCompile(`(?s)summary.*simulation +FAILED in +\d+ s, CPU.*cluster +passed.*failed stages: simulation\n`)
 	if err == nil || !want.MatchString(out) {
@@ -139,25 +98,48 @@ func TestFailedStageIsReportedAndLaterOnesRun(t *testing.T) {
 	}
 }
 
-// A stand-in for the go command lists one package in each module, and records where tests run.
-func TestANewPackageOrModuleIsTestedByItsStage(t *testing.T) {
-	s := newStagesSandbox(t)
-	s.write("cluster/extra/go.mod", "module extra\n")
-	s.write("bin/go", `#!/bin/bash
-case "$*" in
-  "-C . list "*) echo "$PWD/cluster/new/"; echo "$PWD/elsewhere/" ;;
-  "-C "*" list "*) echo "$PWD/$2" ;;
-  *" --jsonfile "*) echo '"Action":"pass","Test":' > "$6"; echo "tested ${*: -1} in ${PWD##*/}" ;;
-esac`)
-	out, err := s.testAll("--ci cluster")
-	want := "tested ./cluster/new/ in " + filepath.Base(s.dir) + "\ntested ./... in extra\n"
-	if err != nil || !strings.Contains(out, want) || strings.Contains(out, "elsewhere") {
-		t.Errorf("test-all --ci cluster returned %v, want only %q in:\n%s", err, want, out)
+// A stage runs the tests below its directory, so one without a script or a row would be left out in silence.
+func TestEveryDirectoryIsAStage(t *testing.T) {
+	entries, err := os.ReadDir(testkit.Path("test"))
+	testkit.Must(t, err)
+	var directories []string
+	for _, entry := range entries {
+		if entry.IsDir() && entry.Name() != "internal" && entry.Name() != "_artifacts" {
+			directories = append(directories, entry.Name())
+			testkit.Read(t, "test/"+entry.Name()+"/stage.sh")
+		}
+	}
+	stages := strings.Fields(newStagesSandbox(t).listed(""))
+	if slices.Sort(stages); !slices.Equal(stages, directories) {
+		t.Errorf("scripts/test-stages has the stages %q, want the directories %q", stages, directories)
+	}
+	for name := range repositoryFiles(t, "_test.go") {
+		if strings.HasPrefix(name, "test/internal/") {
+			t.Errorf("no stage runs %s", name)
+		}
+	}
+}
+
+// The go command leaves nested modules out of ./..., so a stage must name each.
+func TestEveryModuleWithTestsIsNamedByAStage(t *testing.T) {
+	var scripts string
+	for _, text := range repositoryFiles(t, "/stage.sh") {
+		scripts += text
+	}
+	modules := repositoryFiles(t, "go.mod")
+	for name := range repositoryFiles(t, "_test.go") {
+		module := path.Dir(name)
+		for modules[path.Join(module, "go.mod")] == "" {
+			module = path.Dir(module)
+		}
+		if !strings.Contains(scripts, "go_test "+module+" ") {
+			t.Errorf("no stage runs go_test in %s, which has %s", module, name)
+		}
 	}
 }
 
 // A stand-in for the go command records what is vetted.
-func TestKubernetesModulesAreLintedAfterAChangeAndInTheirFullStage(t *testing.T) {
+func TestKubernetesModulesAreLintedAfterAChangeAndInTheFullStage(t *testing.T) {
 	s := newStagesSandbox(t)
 	for _, name := range []string{"scripts/install-test-tools", "bin/gofmt", "bin/shellcheck", "bin/actionlint"} {
 		s.write(name, "#!/bin/sh\n")
@@ -167,8 +149,9 @@ func TestKubernetesModulesAreLintedAfterAChangeAndInTheirFullStage(t *testing.T)
 case "$*" in
   *" vet "*) echo "vetted $2" ;;
 esac`)
+	s.write("test/lint/stage.sh", testkit.Read(t, "test/lint/stage.sh"))
 	s.write("scripts/new", "#!/bin/sh\n")
-	s.write("kube/go.mod", "require github.com/highwater/highwater v0.1.0\n")
+	s.write("kube/go.mod", "require github.com/highwater/highwater v0.1.0\nrequire k8s.io/api v0.37.0\n")
 	s.write("internal/testkit/testbin/testbin.go", `var Releases = []string{"f211aba", "latest"}`+"\n")
 	s.git("tag f211aba") // the stage checks the scripts that are newer
 	commit := func(path string) {
@@ -179,7 +162,7 @@ esac`)
 	want := func(when, args string, linted bool) {
 		t.Helper()
 		out, err := s.testAll(args)
-		if err != nil || strings.Contains(out, "vetted kube/") != linted || !strings.Contains(out, "vetted .\n") {
+		if err != nil || strings.Contains(out, "vetted kube\n") != linted || !strings.Contains(out, "vetted .\n") {
 			t.Errorf("%s, test-all %s returned %v, want kube linted: %t\n%s", when, args, err, linted, out)
 		}
 	}
@@ -187,12 +170,10 @@ esac`)
 	commit("kube/a.go")
 	want("without the release in the history", "--ci lint", true)
 	s.git("tag latest")
-	s.write("kube/go.mod", "require github.com/highwater/highwater v0.2.0\n")
+	s.write("kube/go.mod", "require github.com/highwater/highwater v0.2.0\nrequire k8s.io/api v0.37.0\n")
 	commit("client/a.go")
 	want("after a release and a change elsewhere", "--ci lint", false)
-	if out, _ := s.testAll("kubernetes"); !strings.Contains(out, "vetted kube/") { // the sandbox lacks the rest of that stage
-		t.Errorf("test-all kubernetes did not lint kube:\n%s", out)
-	}
+	want("in full", "lint", true)
 	s.write("kube/doc.go", "// See README.md.\n")
 	commit("kube/README.md")
 	want("after a change of only a page, and of a comment that names one", "--ci lint", false)

@@ -1,5 +1,4 @@
-// Package goclient tests the Go client against nodes, load balancers and other processes. These tests are apart
-// from package client because go mod tidy downloads whatever the tests of an imported package need.
+// Package goclient tests the Go client against nodes, load balancers and other processes.
 package goclient
 
 import (

@@ -1,0 +1,18 @@
+# shellcheck shell=bash disable=SC2154,SC2164 # scripts/test-stages sources this file
+
+# The race detector is left off the packages whose tests spend their time in other programs, in SQLite or in one goroutine.
+raced=() plain=()
+for package in $(packages .); do
+  case $package/ in
+    ./cluster/* | ./chaos/*) ;; # they have their own stages
+    */internal/guards/ | */internal/setup/ | ./internal/version/) plain+=("$package") ;;
+    ./client/* | ./httpapi/* | ./internal/* | ./cmd/highwater/internal/*) raced+=("$package") ;;
+    ./fence/ | ./fence/conform/ | ./fence/fencehttp/* | ./fence/files/) raced+=("$package") ;;
+    ./fsm/* | ./cmd/highwater/) if $ci; then plain+=("$package"); else raced+=("$package"); fi ;;
+    *) plain+=("$package") ;;
+  esac
+done
+go_test . "${plain[@]}"
+go_test . "${race[@]}" "${raced[@]}"
+go_test examples/gocron ./...
+$ci || HIGHWATER_BIN=$(binary) scripts/demo.sh
