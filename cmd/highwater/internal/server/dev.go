@@ -38,6 +38,8 @@ type Dev struct {
 	Port     int    // of the first node's API; zero: free ports
 	LogLevel string
 	Floor    lease.Token
+	// RaftTimeout replaces the default in tests that must not see an election.
+	RaftTimeout time.Duration
 }
 
 // DevCluster is a running development cluster.
@@ -100,6 +102,7 @@ func (d Dev) Start(ctx context.Context, logs io.Writer) (_ *DevCluster, err erro
 			LogStore:         cluster.LogStoreWAL,
 			TokenFloor:       d.Floor,
 			Disposable:       true,
+			RaftTimeout:      d.RaftTimeout,
 			LeaderWait:       5 * time.Second,
 			Version:          version.Number,
 			Now:              time.Now,
