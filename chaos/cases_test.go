@@ -21,7 +21,7 @@ import (
 // This test runs several cases on one cluster, those without faults first. Each leaves all nodes running.
 func TestLeasesHoldThroughScriptedFaults(t *testing.T) {
 	mostlyWaits(t)
-	onStores(t, testkit.First(1, bothStores), func(t *testing.T, store string) {
+	onStores(t, testkit.First(t, 1, bothStores), func(t *testing.T, store string) {
 		c := startCluster(t, ClusterConfig{LogStore: store})
 		h := NewHistory()
 		for _, one := range []struct {

@@ -54,7 +54,7 @@ func feed(t *testing.T, d *Disk) {
 // This test fills the leader's disk under load, completely and almost, and then all disks.
 func TestFullDiskLosesNoAcknowledgedWrite(t *testing.T) {
 	mostlyWaits(t)
-	onStores(t, testkit.First(1, bothStores), func(t *testing.T, store string) {
+	onStores(t, testkit.First(t, 1, bothStores), func(t *testing.T, store string) {
 		disks := newDisks(t, 3, "has_journal")
 		c := startCluster(t, ClusterConfig{LogStore: store, Disks: disks})
 		h := NewHistory()
@@ -182,7 +182,7 @@ func TestStartOnAFrozenDisk(t *testing.T) {
 // This test cuts the power of all nodes under load. Every acknowledged write was on two disks, and survives.
 func TestPowerCutLosesNoAcknowledgedWrite(t *testing.T) {
 	mostlyWaits(t)
-	onStores(t, testkit.First(1, bothStores), func(t *testing.T, store string) {
+	onStores(t, testkit.First(t, 1, bothStores), func(t *testing.T, store string) {
 		disks := newDisks(t, 3, "has_journal")
 		c := startCluster(t, ClusterConfig{LogStore: store, Disks: disks})
 		h := NewHistory()

@@ -57,7 +57,7 @@ func TestRunInjectsNothingUnlessEachWorkloadCanRun(t *testing.T) {
 	untrusted := httptest.NewTLSServer(http.NotFoundHandler())
 	t.Cleanup(untrusted.Close)
 	type refusal struct{ endpoint, key, workloads, cause, remedy string }
-	for name, c := range testkit.Cases(map[string]refusal{
+	for name, c := range testkit.Cases(t, map[string]refusal{
 		"no key":        {node, "", "", "leases cannot acquire a lease, so no fault was injected: HTTP 401", "set HIGHWATER_API_KEY"},
 		"no sequences":  {node, "lease", "", "sequences cannot allocate from a sequence", "permission sequence:chaos/"},
 		"no revocation": {node, "lease", "revocations", "revocations cannot revoke a lease", "permission operate:chaos/"},

@@ -32,7 +32,10 @@ func size(small, full int) int {
 
 // pace is a client's additional pause between requests. It saves CI the processor time of clients at full speed.
 func pace() time.Duration {
-	return time.Duration(size(testkit.ByTier(40, 40, 0), 0)) * time.Millisecond
+	if soak || testkit.Slow {
+		return 0
+	}
+	return 40 * time.Millisecond
 }
 
 // longStop bounds a wait for something that never happens. No test passes because of it.

@@ -239,7 +239,7 @@ func waiterDisconnects(t *testing.T, c *Cluster) {
 func waitersDisconnectAtTheirGrant(t *testing.T, c *Cluster) {
 	cl := clientOf(t, c, 0)
 	const ttl = 2 * time.Second
-	rounds := size(testkit.ByTier(0, 50, 150), 1000)
+	rounds := size(testkit.ByTier(t, 0, 50, 150), 1000)
 	for i := range rounds {
 		name := fmt.Sprint("racing/", i)
 		held, err := cl.Acquire(t.Context(), lease.AcquireRequest{Resource: name, Holder: "h", TTL: time.Hour})

@@ -161,7 +161,7 @@ func eachHistory(t *testing.T, test func(*history)) {
 				})
 			}
 			run("new client", 0, func(*history) {})
-			for seed := range cmp.Or(*historySeeds, testkit.ByTier[uint64](1, 3, 8)) {
+			for seed := range cmp.Or(*historySeeds, testkit.ByTier[uint64](t, 1, 3, 8)) {
 				run(fmt.Sprint("seed ", seed), seed, func(h *history) { h.live(1 + h.random.IntN(4)) })
 			}
 		}

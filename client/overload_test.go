@@ -62,8 +62,8 @@ var defaultLease = lasting(lease.DefaultTTL, lease.DefaultTTL)
 
 func TestTwoThousandLeasesSurviveOnFewConnections(t *testing.T) {
 	testkit.SkipIfShort(t, "takes over a second")
-	for _, fault := range testkit.First(1, []string{"slow disk and killed node", "slow disk"}) {
-		for _, gap := range testkit.First(1, []time.Duration{2 * time.Millisecond, 0}) {
+	for _, fault := range testkit.First(t, 1, []string{"slow disk and killed node", "slow disk"}) {
+		for _, gap := range testkit.First(t, 1, []time.Duration{2 * time.Millisecond, 0}) {
 			bubble(t, fmt.Sprint(fault, ", acquired ", gap, " apart"), func(t *testing.T) {
 				d, trouble := newDisk(), time.Now().Add(5*time.Second)
 				c := newClient(t, new(script).then(func(r *http.Request) (*http.Response, error) {

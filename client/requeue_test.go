@@ -89,7 +89,7 @@ func TestHoldReportsNoLossBeforeWorkHasStarted(t *testing.T) {
 func TestUnlimitedWaitOutlastsALongOutage(t *testing.T) {
 	bubble(t, "with one key", func(t *testing.T) {
 		var sent []string
-		outage := time.Now().Add(testkit.ByTier(time.Hour, time.Hour, 25*time.Hour))
+		outage := time.Now().Add(testkit.ByTier(t, time.Hour, time.Hour, 25*time.Hour))
 		s := new(script).then(note(&sent, func(r *http.Request) (*http.Response, error) {
 			if time.Now().Before(outage) {
 				return say(503, problem("no-leader", 503, `,"applied":"no"`), "Retry-After", "600")(r)

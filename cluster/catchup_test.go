@@ -51,7 +51,7 @@ func (c *testCluster) writeLargeSnapshot(n *Node, entries int) (leases, size int
 func TestFollowerCatchesUpOverAThinLink(t *testing.T) {
 	heavy(t)
 	t.Parallel()
-	for _, mbits := range testkit.First(1, []int{2, 10}) {
+	for _, mbits := range testkit.First(t, 1, []int{2, 10}) {
 		t.Run(fmt.Sprint(mbits, "Mbit"), func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				c := startCluster(t, 3, nil)

@@ -105,7 +105,7 @@ func TestQuorumNeedsNoDNS(t *testing.T) {
 			s.moved = map[string][]string{"n1.test": {"127.0.0.9"}, "n2.test": {"127.0.0.9"}, "n3.test": {"127.0.0.9"}}
 		},
 	}
-	for what, fault := range testkit.Cases(faults, "no response") {
+	for what, fault := range testkit.Cases(t, faults, "no response") {
 		runSimulated(t, what, func(t *testing.T) {
 			names := &simNames{}
 			c := names.start(t)

@@ -99,8 +99,8 @@ func (f *failoverCluster) expectElections(want uint64) {
 
 func TestCrashedLeaderIsReplacedInOneEarlyElection(t *testing.T) {
 	t.Parallel()
-	for _, nodes := range testkit.First(2, []int{3, 4, 5, 7}) {
-		for _, write := range testkit.First(2, []time.Duration{5 * time.Millisecond, 1, time.Millisecond}) {
+	for _, nodes := range testkit.First(t, 2, []int{3, 4, 5, 7}) {
+		for _, write := range testkit.First(t, 2, []time.Duration{5 * time.Millisecond, 1, time.Millisecond}) {
 			runSimulated(t, fmt.Sprint(nodes, " nodes, writes of ", write), func(t *testing.T) {
 				f := startFailoverCluster(t, nodes)
 				for _, name := range f.names { // so that the logs differ
@@ -124,7 +124,7 @@ func TestQuorumSufficesForAnEarlyElection(t *testing.T) {
 		"powered off":    func(f *failoverCluster, name string) { f.process(name).powerOff() },
 		"behind a proxy": func(f *failoverCluster, name string) { f.proxy(name) },
 	}
-	for what, fault := range testkit.Cases(faults, "powered off") {
+	for what, fault := range testkit.Cases(t, faults, "powered off") {
 		for _, i := range []int{0, 3} { // the best and the worst candidate, if the logs are equal
 			runSimulated(t, fmt.Sprint("follower ", i, " ", what), func(t *testing.T) {
 				f := startFailoverCluster(t, 5)
@@ -200,8 +200,8 @@ func TestLiveLeaderIsNotReplaced(t *testing.T) {
 			f.proxyDown.Store(false)
 		},
 	}
-	for what, fault := range testkit.Cases(faults, "firewall for one follower after another", "connections reset", "proxy down") {
-		for _, nodes := range testkit.First(1, []int{3, 5}) {
+	for what, fault := range testkit.Cases(t, faults, "firewall for one follower after another", "connections reset", "proxy down") {
+		for _, nodes := range testkit.First(t, 1, []int{3, 5}) {
 			runSimulated(t, fmt.Sprint(what, ", ", nodes, " nodes"), func(t *testing.T) {
 				f := startFailoverCluster(t, nodes)
 				fault(f)

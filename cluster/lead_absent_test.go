@@ -47,7 +47,7 @@ func returnToRestoredNodes(t *testing.T, size int, compact bool, cutOff func(*te
 }
 
 func TestLeaderThatWasAwayServesNothingWithRestoredNodes(t *testing.T) {
-	for _, size := range testkit.First(2, []int{3, 5}) {
+	for _, size := range testkit.First(t, 2, []int{3, 5}) {
 		for _, compact := range []bool{false, true} {
 			runSimulated(t, fmt.Sprintf("nodes=%d snapshot=%t", size, compact), func(t *testing.T) {
 				c, token, value := returnToRestoredNodes(t, size, compact, func(*testCluster) {})

@@ -78,7 +78,7 @@ func (c *testCluster) snapshotAndCompact(n *Node) error {
 
 func TestTokensRiseAfterVolumesAreRestored(t *testing.T) {
 	sizes := []struct{ nodes, restored int }{{3, 2}, {1, 1}, {3, 3}, {5, 3}}
-	for _, size := range testkit.First(3, sizes) {
+	for _, size := range testkit.First(t, 3, sizes) {
 		runSimulated(t, fmt.Sprint(size.restored, " of ", size.nodes), func(t *testing.T) {
 			c := startCluster(t, size.nodes, productionDefaults)
 			c.issue(c.leader(), 1)
@@ -155,7 +155,7 @@ func TestNodeWhoseLogIsReplacedIsNoLongerTrusted(t *testing.T) {
 
 func TestFailoverAndRollingRestartLeaveTheFloor(t *testing.T) {
 	heavy(t)
-	for _, size := range testkit.First(1, []int{3, 5}) {
+	for _, size := range testkit.First(t, 1, []int{3, 5}) {
 		runSimulated(t, fmt.Sprint(size), func(t *testing.T) {
 			c := startCluster(t, size, productionDefaults)
 			token, _ := c.issue(c.leader(), 1)
@@ -222,7 +222,7 @@ func TestWrongClocksNeitherMoveTheFloorNorStopTheCluster(t *testing.T) {
 		"is above the automatic":     {-time.Hour, -time.Hour, -time.Hour},
 		"after the time of the stor": {year, year, year},
 	}
-	for reason, offsets := range testkit.Cases(clocks, "requires clocks within", "after the time of the stor") {
+	for reason, offsets := range testkit.Cases(t, clocks, "requires clocks within", "after the time of the stor") {
 		runSimulated(t, reason, func(t *testing.T) {
 			var wrong atomic.Bool
 			c := startCluster(t, 3, func(i int, c *Config) {
@@ -293,7 +293,7 @@ func TestTokensRiseAfterVolumesOfAnEarlierLevelAreRestored(t *testing.T) {
 
 func TestNodeWithNewerDataKeepsItAndStaysOut(t *testing.T) {
 	heavy(t)
-	for _, elections := range testkit.First(1, []int{1, 0, 4}) { // on the branch that is lost
+	for _, elections := range testkit.First(t, 1, []int{1, 0, 4}) { // on the branch that is lost
 		for _, compacted := range []bool{false, true} {
 			for _, restarts := range []bool{false, true} {
 				name := fmt.Sprintf("elections=%d compacted=%t restarts=%t", elections, compacted, restarts)

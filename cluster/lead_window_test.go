@@ -259,7 +259,7 @@ func TestGrantsBehindANewFloorAreHeld(t *testing.T) {
 func TestFarFollowerKeepsUp(t *testing.T) {
 	heavy(t)
 	t.Parallel()
-	for _, role := range testkit.First(1, []string{"voter", "nonvoter"}) {
+	for _, role := range testkit.First(t, 1, []string{"voter", "nonvoter"}) {
 		runSimulated(t, role, func(t *testing.T) {
 			c, leader, followers := distantCluster(t, 2*time.Millisecond)
 			far := c.node(followers[0])

@@ -215,7 +215,7 @@ func TestUnfitNodeGetsNoHandover(t *testing.T) {
 			c.sim.link("n1", other, func(l *memnet.Link) { l.Cut = true })
 		},
 	}
-	for name, spoil := range testkit.Cases(faults, "slow disk", "paused") {
+	for name, spoil := range testkit.Cases(t, faults, "slow disk", "paused") {
 		runSimulated(t, name, func(t *testing.T) {
 			c := startWithPriorities(t, 1, 0, 0)
 			c.terminate("n1")

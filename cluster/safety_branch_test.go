@@ -39,7 +39,7 @@ func (c *testCluster) terminate(names ...string) {
 
 // untilFailure repeats a scenario whose outcome depends on an election. Only the slow tier makes all runs.
 func untilFailure(t *testing.T, runs int, test func(t *testing.T)) {
-	runs = testkit.ByTier(1, max(1, runs/15), runs)
+	runs = testkit.ByTier(t, 1, max(1, runs/15), runs)
 	for run := 0; run < runs && !t.Failed(); run++ {
 		t.Run(fmt.Sprint(run), func(t *testing.T) { simulate(t, test) })
 	}
@@ -399,7 +399,7 @@ func TestWaitForALongerLogRestartsAfterAnOutage(t *testing.T) {
 }
 
 func TestFormerLeaderThatCannotWinDelaysNoElection(t *testing.T) {
-	for _, size := range testkit.First(2, []int{3, 5}) {
+	for _, size := range testkit.First(t, 2, []int{3, 5}) {
 		for _, fault := range []string{"stalled disk", "cannot dial"} {
 			for _, replicated := range []bool{false, true} {
 				runSimulated(t, fmt.Sprintf("nodes=%d %s replicated=%t", size, fault, replicated), func(t *testing.T) {

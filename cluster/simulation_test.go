@@ -43,7 +43,7 @@ func TestRandomFaultsBreakNoInvariant(t *testing.T) {
 		return
 	}
 	mostlyWaits(t)
-	for seed := range testkit.ByTier[uint64](1, 1, 5) { // scripts/simulate makes many more
+	for seed := range testkit.ByTier[uint64](t, 1, 1, 5) { // scripts/simulate makes many more
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { runSearch(t, seed, "", t.TempDir()) })
 	}
 }

@@ -49,8 +49,8 @@ func TestSlowDisksElectALeader(t *testing.T) {
 	faults := map[string]func(*process){"crash": (*process).crash, "power off": (*process).powerOff}
 	sizes := []struct{ nodes, slow int }{{3, 2}, {3, 1}, {5, 2}}
 	for fsync, limit := range limits {
-		for what, fault := range testkit.Cases(faults, "power off") {
-			for _, size := range testkit.First(1, sizes) {
+		for what, fault := range testkit.Cases(t, faults, "power off") {
+			for _, size := range testkit.First(t, 1, sizes) {
 				name := fmt.Sprintf("%v on %d of %d, %s", fsync, size.slow, size.nodes, what)
 				runSimulated(t, name, func(t *testing.T) {
 					c := startCluster(t, size.nodes, defaultTimeouts)

@@ -139,7 +139,7 @@ func TestDiscardsDoNotFillTheDisk(t *testing.T) {
 			defer c.stopAll()
 			c.transfer("n1")
 			c.kill("n3")
-			for round := range testkit.ByTier(5, 5, 14) {
+			for round := range testkit.ByTier(t, 5, 5, 14) {
 				n := c.node("n1")
 				c.process("n2").crash()
 				go n.Next(c.context(), lease.NextRequest{Name: "s", Count: 1})

@@ -63,8 +63,10 @@ func TestSnapshotReadsBackUnchanged(t *testing.T) {
 
 // bitsToFlip returns all bits of a byte in the slow tier, and otherwise one that depends on its offset.
 func bitsToFlip(offset int) []int {
-	one := []int{offset % 8}
-	return testkit.ByTier(one, one, []int{0, 1, 2, 3, 4, 5, 6, 7})
+	if testkit.Slow {
+		return []int{0, 1, 2, 3, 4, 5, 6, 7}
+	}
+	return []int{offset % 8}
 }
 
 // A snapshot that is truncated, has a flipped bit or has trailing data is rejected.
@@ -277,7 +279,7 @@ func TestSnapshotDuringEntries(t *testing.T) {
 	apply(0, names...)
 
 	var writers sync.WaitGroup
-	for round := range testkit.ByTier[int64](0, 2, 12) {
+	for round := range testkit.ByTier[int64](t, 0, 2, 12) {
 		want, frozen := bytesOf(t, s), s.Snapshot()
 		writers.Go(func() {
 			for range 2 {

@@ -20,8 +20,8 @@ import (
 func TestMain(m *testing.M) {
 	_ = flag.Set("rapid.seed", "1") // a number
 	flag.Parse()
-	if checks := flag.Lookup("rapid.checks"); checks.Value.String() == checks.DefValue {
-		_ = checks.Value.Set(testkit.ByTier("25", "25", checks.DefValue)) // these are numbers
+	if checks := flag.Lookup("rapid.checks"); checks.Value.String() == checks.DefValue && !testkit.Slow {
+		_ = checks.Value.Set("25") // a number
 	}
 	os.Exit(m.Run())
 }
@@ -705,7 +705,7 @@ func TestReleasedNamesLeaveNothing(t *testing.T) {
 	l := newLog(t, 0)
 	l.limits.history, l.limits.events = 10, 10
 	before := liveHeap()
-	names, batch := testkit.ByTier(10_000, 10_000, 50_000), 5000
+	names, batch := testkit.ByTier(t, 10_000, 10_000, 50_000), 5000
 	if os.Getenv("HIGHWATER_SOAK") == "1" {
 		names = 1_000_000
 	}

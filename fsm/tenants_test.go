@@ -212,7 +212,7 @@ func TestEstimatedSizeIsCloseToTheHeap(t *testing.T) {
 		"sequences": func(i int) Command { return Next{Sequence: fmt.Sprint(i), Count: 1, Caller: noisy} },
 		"keys":      func(int) Command { return Next{Sequence: "s", Count: 1, Key: randomKey(), Caller: noisy} },
 	}
-	for name, command := range testkit.Cases(commands, "large leases", "leases with keys", "waiters") {
+	for name, command := range testkit.Cases(t, commands, "large leases", "leases with keys", "waiters") {
 		l := newTenantLog(t)
 		l.ok(0, SetBudget{4 << 20})
 		before := liveHeap()

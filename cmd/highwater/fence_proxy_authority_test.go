@@ -103,7 +103,7 @@ func TestFailoverAndRollingRestartFailNoConfirmation(t *testing.T) {
 			}
 		}
 	}
-	for i := range testkit.ByTier(1, 1, 3) {
+	for i := range testkit.ByTier(t, 1, 1, 3) {
 		leader := nodes.AwaitLeader()
 		writeDuring(fmt.Sprint("frozen", i), func() { must(t, nodes.Pause(leader)) })
 		must(t, nodes.Resume(leader))

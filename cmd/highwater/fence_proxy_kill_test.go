@@ -143,7 +143,7 @@ func TestRepeatedProxyCrashesReorderNoWrite(t *testing.T) {
 			}
 		})
 	}
-	for range testkit.ByTier(3, 3, 6) {
+	for range testkit.ByTier(t, 3, 3, 6) {
 		proxy := start(t, "fence", "proxy", "--no-authority", backend.URL, "--listen", addr, "--state-dir", state,
 			"--rule", "DELETE /invoices/{x} => invoices/{x}", "--drain-timeout", "50ms", "--quarantine", "1s")
 		mu.Lock()

@@ -240,7 +240,7 @@ func (s *secured) certificates(t *testing.T) {
 // flood checks that silent connections, endless bodies and bodies of 100 MB are refused or bounded, while renewals
 // continue.
 func (s *secured) flood(t *testing.T) {
-	idle, slow := testkit.ByTier(1_000, 1_000, 10_000), 100
+	idle, slow := testkit.ByTier(t, 1_000, 1_000, 10_000), 100
 	var held struct {
 		Token int64 `json:"token"`
 	}

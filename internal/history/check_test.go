@@ -16,7 +16,7 @@ var someOfAll = Rules{
 }
 
 func TestGoodHistoriesPass(t *testing.T) {
-	for seed := range testkit.ByTier[uint64](1, 3, 10) {
+	for seed := range testkit.ByTier[uint64](t, 1, 3, 10) {
 		records := simulate(seed, 8, 2000)
 		for _, v := range Check(records, someOfAll) {
 			t.Errorf("seed %d: %v", seed, v)
@@ -202,7 +202,7 @@ func TestPlantedFaultsViolateTheirInvariant(t *testing.T) {
 			return rs, true
 		}},
 	}
-	places := testkit.ByTier(1, 2, 10)
+	places := testkit.ByTier(t, 1, 2, 10)
 	good := simulate(99, 8, 400)
 	for _, fault := range faults {
 		t.Run(fault.name, func(t *testing.T) {

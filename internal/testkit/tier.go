@@ -2,6 +2,7 @@ package testkit
 
 import (
 	"os/exec"
+	"reflect"
 	"testing"
 )
 
@@ -25,12 +26,18 @@ func Requires(t testing.TB, programs ...string) {
 }
 
 // ByTier returns the value for the tier that is running, such as a number of seeds or a list of cases.
-func ByTier[T any](quick, ci, slowest T) T {
+func ByTier[T any](t testing.TB, quick, ci, slowest T) T {
 	switch {
 	case testing.Short():
+		if !reflect.DeepEqual(quick, ci) {
+			partial(t)
+		}
 		return quick
-	case slow:
+	case Slow:
 		return slowest
 	}
 	return ci
 }
+
+// partial records that a quick test has left out a part that CI runs. CI repeats no other quick test that has passed.
+func partial(t testing.TB) { t.Attr("tier", "partial") }

@@ -2,4 +2,5 @@
 
 package testkit
 
-const slow = true
+// Slow reports whether the slow tier is running.
+const Slow = true

@@ -18,7 +18,7 @@ import (
 // The leader alone applies the rule, so it also holds during an upgrade.
 func TestLeaderThatWasAwayRepeatsNoToken(t *testing.T) {
 	t.Parallel()
-	for name, c := range testkit.Cases(map[string]struct {
+	for name, c := range testkit.Cases(t, map[string]struct {
 		nodes   int
 		release string // of the followers
 	}{"three nodes": {3, ""}, "five nodes": {5, ""}, "released followers": {3, testbin.OldestCommit}}, "three nodes") {

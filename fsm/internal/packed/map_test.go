@@ -70,7 +70,7 @@ func number(n int) string { return string(binary.BigEndian.AppendUint64(nil, uin
 func TestMapAndItsFrozenViewsMatchABuiltInMap(t *testing.T) {
 	testkit.SkipIfShort(t, "takes over a second")
 	var random *rand.Rand
-	steps := testkit.ByTier(0, 3000, 20_000)
+	steps := testkit.ByTier(t, 0, 3000, 20_000)
 	for name, newKey := range map[string]func(step int) string{
 		"ascending":   number,
 		"descending":  func(step int) string { return number(-step) },
@@ -116,7 +116,7 @@ func TestBuilderAcceptsAnyOrderAndReportsDuplicates(t *testing.T) {
 	for _, disorder := range []int{1, 10, 1000, 1 << 30} {
 		var b Builder
 		want := map[string]Record{}
-		for step := range testkit.ByTier(1000, 3000, 10_000) {
+		for step := range testkit.ByTier(t, 1000, 3000, 10_000) {
 			n := step + random.IntN(disorder)
 			key, value := number(n)+strings.Repeat("k", n%200), number(n)+strings.Repeat("v", 5000>>(n%100))
 			if _, duplicate := want[key]; b.Add(key, []byte(value)) == duplicate {

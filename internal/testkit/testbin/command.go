@@ -19,7 +19,7 @@ func Command(t testing.TB, env []string, args ...string) *exec.Cmd {
 	t.Helper()
 	path := "PATH=" + filepath.Dir(Current(t)) + ":" + os.Getenv("PATH")
 	// In the slow tier, one command may repeat a suite for each release while other stages share the cores.
-	ctx, cancel := context.WithTimeout(t.Context(), testkit.ByTier[time.Duration](5, 5, 15)*testkit.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.ByTier[time.Duration](t, 5, 5, 15)*testkit.Patience)
 	t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.WaitDelay = testkit.Patience

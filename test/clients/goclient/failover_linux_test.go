@@ -26,8 +26,8 @@ var (
 func TestClientsSurviveTheFailureOfAnyNode(t *testing.T) {
 	testkit.SkipIfShort(t, "requires haproxy and nginx")
 	t.Parallel()
-	for _, fault := range testkit.First(2, faults) {
-		for _, role := range testkit.First(1, roles) {
+	for _, fault := range testkit.First(t, 2, faults) {
+		for _, role := range testkit.First(t, 1, roles) {
 			t.Run(fault+"/"+role, func(t *testing.T) {
 				t.Parallel()
 				failNode(t, fault, role, 12*time.Second)

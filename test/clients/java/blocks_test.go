@@ -16,15 +16,15 @@ func TestBlocksReportWhatWasSaved(t *testing.T) {
 	runner := blocktest.Start(t, "env", shortLivedJVM,
 		"java", "-cp", classPath(t, libraries, "boot3"), "applications.Blocks", clustertest.Single(t))
 	sample := []string{"pooled", "spring-jdbc", "spring-auto-commit"}
-	helpers := testkit.ByTier(nil, sample, append(sample, "unpooled", "druid", "spring-jpa"))
-	slow := testkit.ByTier(false, false, true)
+	helpers := testkit.ByTier(t, nil, sample, append(sample, "unpooled", "druid", "spring-jpa"))
+	slow := testkit.ByTier(t, false, false, true)
 	for _, db := range append(blocktest.Databases(t), blocktest.TLSDatabases(t)...) {
 		drivers := []string{"postgresql"}
 		switch db.Kind {
 		case "sqlite":
 			continue
 		case "mysql":
-			drivers = testkit.First(1, []string{"mariadb", "mysql"})
+			drivers = testkit.First(t, 1, []string{"mariadb", "mysql"})
 		}
 		for _, driver := range drivers {
 			source := blocksURL(t, driver, db)
@@ -98,7 +98,7 @@ func checkWithoutProxy(t *testing.T, db *blocktest.Database, helper blocktest.He
 // checkEachStatement judges a Spring job without a manager's transaction, whose errors promise no rollback.
 func checkEachStatement(t *testing.T, db *blocktest.Database, helper blocktest.Helper) {
 	isChange := func(step string) bool { return step == "write" || step == "truncate" }
-	for _, body := range append(db.Bodies(), []string{"truncate", "write", "write"}, []string{"evict", "truncate", "write"}) {
+	for _, body := range append(db.Bodies(t), []string{"truncate", "write", "write"}, []string{"evict", "truncate", "write"}) {
 		r := blocktest.Run(t, db, helper, body)
 		evicted := slices.Index(r.Steps, "evict")
 		healthy := !slices.ContainsFunc(body, func(step string) bool { return !isChange(step) })

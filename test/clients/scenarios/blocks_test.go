@@ -42,7 +42,7 @@ func (h blockHelper) outcomeAfter(step string, db *blocktest.Database) blocktest
 
 // checkGenerated runs the bodies that mostly break the rules.
 func (h blockHelper) checkGenerated(t *testing.T, db *blocktest.Database, helper blocktest.Helper) {
-	if testkit.ByTier(false, false, true) || db.Guard == "cooperative" {
+	if testkit.ByTier(t, false, false, true) || db.Guard == "cooperative" {
 		blocktest.CheckExcept(t, db, helper, h.isLimit, strings.Fields(h.lacks)...)
 	}
 	for step := range strings.FieldsSeq(h.mayEndWith) {
@@ -64,7 +64,7 @@ var (
 func TestFencedBlocksReportWhatWasSaved(t *testing.T) {
 	testkit.Requires(t, python)
 	t.Parallel()
-	slow := testkit.ByTier(false, false, true)
+	slow := testkit.ByTier(t, false, false, true)
 	databases := append(blocktest.Databases(t), blocktest.TLSDatabases(t)...)
 	check := func(t *testing.T, find func(string) blocktest.Helper, helpers []blockHelper) {
 		for _, h := range helpers {
@@ -89,7 +89,7 @@ func TestFencedBlocksReportWhatWasSaved(t *testing.T) {
 	const all = "postgresql mysql sqlite"
 
 	t.Run("go", func(t *testing.T) {
-		check(t, goHelper, testkit.First(3, []blockHelper{
+		check(t, goHelper, testkit.First(t, 3, []blockHelper{
 			{"sql", all, savepoints + "begin close", "truncate"},
 			{"pgx", "postgresql", "nest", ""},
 			{"raw", "mysql sqlite", "close", ""},
@@ -99,7 +99,7 @@ func TestFencedBlocksReportWhatWasSaved(t *testing.T) {
 
 	script := testkit.Path("clients/python/tests/blocks.py")
 	t.Run("python", func(t *testing.T) {
-		check(t, blocktest.Start(t, python, script).Helper, testkit.First(5, []blockHelper{
+		check(t, blocktest.Start(t, python, script).Helper, testkit.First(t, 5, []blockHelper{
 			{"session", all, "", ""},
 			{"django", all, "", ""},
 			{"psycopg2", "postgresql", savepoints, "commit"},
@@ -129,7 +129,7 @@ func TestFencedBlocksReportWhatWasSaved(t *testing.T) {
 		const control = faults + "begin commit rollback close"
 		runner := blocktest.Start(t, "env", "PRISMA_MODULES="+nodeTools+"/prisma/node_modules",
 			"node", nodeScript(t, "blocks.js"), typeScriptPage)
-		check(t, runner.Helper, testkit.First(3, []blockHelper{
+		check(t, runner.Helper, testkit.First(t, 3, []blockHelper{
 			{"pg", "postgresql", savepoints + "stream", "commit"},
 			{"mysql2", "mysql", savepoints, ""},
 			{"knex", "postgresql", faults + "begin close", "commit"},

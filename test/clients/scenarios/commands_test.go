@@ -28,7 +28,7 @@ func TestBlocksSucceedBesideEveryFenceCommand(t *testing.T) {
 	const all = "postgresql mysql sqlite"
 
 	t.Run("go", func(t *testing.T) { check(t, patientGoHelper, map[string]string{"sql": all, "pgx": "postgresql"}) })
-	if testkit.ByTier(true, true, false) {
+	if testkit.ByTier(t, true, true, false) {
 		return
 	}
 	t.Run("python", func(t *testing.T) {

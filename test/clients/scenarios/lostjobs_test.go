@@ -42,7 +42,7 @@ func judgeJobs(t *testing.T, start func(*site) jobSystem, more ...jobScenarios) 
 	for _, scenarios := range more {
 		maps.Copy(all, scenarios)
 	}
-	for name, scenario := range testkit.Cases(all, "a second click") {
+	for name, scenario := range testkit.Cases(t, all, "a second click") {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			scenario(newSite(t, start))

@@ -102,7 +102,7 @@ func TestRunOnceRecordsASuccessAfterAnOutage(t *testing.T) {
 		for _, mode := range []string{"blocking", "asyncio"} {
 			commands[mode] = []string{python, testkit.Path("clients/python/tests/driver.py"), mode, "2000"}
 		}
-		commands = testkit.Cases(commands, "asyncio")
+		commands = testkit.Cases(t, commands, "asyncio")
 	}
 	for name, args := range commands {
 		t.Run(name, func(t *testing.T) {

@@ -49,8 +49,8 @@ func TestPythonTransactionsMatchTheLibrarysOwn(t *testing.T) {
 
 func TestPythonRandomProgramsMatchTheLibrarysOwn(t *testing.T) {
 	t.Parallel()
-	release := testkit.ByTier("", "", testbin.Latest()) // whose client runs the same programs
-	count := cmp.Or(os.Getenv("PROGRAM_COUNT"), testkit.ByTier("4", "4", "12"))
+	release := testkit.ByTier(t, "", "", testbin.Latest()) // whose client runs the same programs
+	count := cmp.Or(os.Getenv("PROGRAM_COUNT"), testkit.ByTier(t, "4", "4", "12"))
 	unittest(t, append(pythonDatabases(t), "PROGRAM_COUNT="+count, "PROGRAM_RELEASE="+release), "test_equivalence")
 }
 
@@ -60,7 +60,7 @@ func TestPythonStrictModeRefusesWhatItCannotKnow(t *testing.T) {
 	unittest(t, env, "test_strict", "test_libraries.Fixture", "test_libraries.Page",
 		"test_current_reads.Caches.test_django_reads_from_the_guarded_database",
 		"test_unguarded.Unguarded.test_the_manuals_fixture_fills_and_empties_a_guarded_table")
-	if testkit.ByTier(false, false, true) {
+	if testkit.ByTier(t, false, false, true) {
 		unittest(t, env, "test_recipes", "test_equivalence")
 		run(t, env, python, testkit.Path("clients/python/tests/django_suite.py"))
 	}
@@ -89,7 +89,7 @@ func TestPythonServersLoseNoWrite(t *testing.T) {
 	testkit.Requires(t, "redis-server")
 	t.Parallel()
 	env := pythonDatabases(t)
-	if testkit.ByTier(false, false, true) {
+	if testkit.ByTier(t, false, false, true) {
 		unittest(t, env, "test_servers", "test_fastapi")
 		unittest(t, append(env, strict), "test_servers", "test_fastapi")
 		return

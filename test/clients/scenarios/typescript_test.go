@@ -50,7 +50,7 @@ func TestTypeScriptLibraries(t *testing.T) {
 	socket := startMariaDB(t, "CREATE DATABASE shop; USE shop; "+payments)
 	guardPayments(t, "mysql://root@/shop?socket="+socket)
 	env := []string{guardedPostgres(t), "MYSQL_URL=mysql://root@localhost/shop?socketPath=" + socket}
-	prisma := testkit.ByTier("", "", nodeTools+"/prisma/node_modules")
+	prisma := testkit.ByTier(t, "", "", nodeTools+"/prisma/node_modules")
 	run(t, append(env, "PRISMA_MODULES="+prisma), "node", recipes, typeScriptPage)
 	run(t, env, "node", nodeScript(t, "mysql.test.js"))
 }

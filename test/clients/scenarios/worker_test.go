@@ -64,7 +64,7 @@ func languages(t testing.TB) []language {
 		language{"typescript", []string{"node", nodeScript(t, "worker.js")}},
 	)
 	noFetch := language{"typescript-no-fetch", []string{"node", nodeScript(t, "worker.js"), "no-fetch"}}
-	return testkit.ByTier(all, all, append(all, noFetch, language{"go-socket", []string{"env", onSockets + "=1", self, "worker"}}))
+	return testkit.ByTier(t, all, all, append(all, noFetch, language{"go-socket", []string{"env", onSockets + "=1", self, "worker"}}))
 }
 
 func (l language) start(t testing.TB, j job, env ...string) *worker {

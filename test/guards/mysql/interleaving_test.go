@@ -191,7 +191,7 @@ func TestRandomWritersNeverSeeALargerTokensWrite(t *testing.T) {
 	for writer := range 6 {
 		s := d.as(d.app)
 		writers.Go(func() {
-			for n := range testkit.ByTier(0, 25, 100) {
+			for n := range testkit.ByTier(t, 0, 25, 100) {
 				token := int(newest.Load() - rand.N[int64](3))
 				if rand.N(4) == 0 {
 					token = int(newest.Add(1))

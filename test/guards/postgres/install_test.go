@@ -180,7 +180,7 @@ func TestColumnsNamedLikeWordsOfPLpgSQL(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
 	columns := []string{"begin", `Quo"te`, "by", "declare", "execute", "foreach", "if", "loop", "strict", "while", "select"}
-	for _, column := range testkit.ByTier(nil, columns[:2], columns) {
+	for _, column := range testkit.ByTier(t, nil, columns[:2], columns) {
 		name := `"` + strings.ReplaceAll(column, `"`, `""`) + `"`
 		d.exec("drop table if exists odd; create table odd (" + name + " text primary key, v int); insert into odd values ('a', 0); grant all on odd to app")
 		d.install(t, postgres.InstallOptions{Table: "odd", Resource: "'odd/' || lower(" + name + ")"})

@@ -52,7 +52,7 @@ func (d *database) whileWriting(transactions []string, do func()) {
 
 func TestUpgradeDoesNotDeadlockWithFirstClaims(t *testing.T) {
 	t.Parallel()
-	for _, commit := range testkit.ByTier(nil, []string{"c39e614"}, []string{"c39e614", "be07ee1", "05ffddf"}) {
+	for _, commit := range testkit.ByTier(t, nil, []string{"c39e614"}, []string{"c39e614", "be07ee1", "05ffddf"}) {
 		for name, c := range map[string]struct {
 			transactions []string
 			script       bool

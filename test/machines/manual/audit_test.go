@@ -8,7 +8,7 @@ import (
 
 func TestNodeStartsWhileTheAuditLogsDiskIsFull(t *testing.T) {
 	t.Parallel()
-	for name, fill := range testkit.Cases(map[string]string{
+	for name, fill := range testkit.Cases(t, map[string]string{
 		"no room to end a line":      "head -c 64k /dev/zero | tr '\\0' x | tee log/other > log/audit",
 		"no room to create the file": "touch log/other log/another",
 	}, "no room to end a line") {

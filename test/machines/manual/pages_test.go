@@ -48,7 +48,7 @@ func TestFirstClusterWorksAsPrinted(t *testing.T) {
 	sh.follow("docs/operate/first-cluster.md", []string{"On one machine"}, func(_, c string) string {
 		if strings.HasPrefix(c, "go build") {
 			build := `(cd "$CHECKOUT"; ` + strings.Replace(c, "/usr/local/bin", t.TempDir(), 1) + ")"
-			return testkit.ByTier("true", "true", build) // the other commands run the binary that is already built
+			return testkit.ByTier(t, "true", "true", build) // the other commands run the binary that is already built
 		}
 		return c
 	})

@@ -69,7 +69,7 @@ func TestRecoveryContinuesAfterAnInterruptionAtEveryStep(t *testing.T) {
 	}
 	// Each change is a step, at which the run is killed, or else the machines reboot. The lower tiers take a sample.
 	const steps = 45
-	stride := testkit.ByTier(2*steps, 23, 1)
+	stride := testkit.ByTier(t, 2*steps, 23, 1)
 	for i, d := range simDisasters {
 		t.Run(d.name, func(t *testing.T) {
 			for at, struck := i*5%stride, true; at < 2*steps && struck && !t.Failed(); at += stride {

@@ -73,7 +73,7 @@ func CheckExcept(t *testing.T, db *Database, helper Helper, isLimit func(Result)
 		}
 	}
 	var deadEnds []string // prefixes whose last step fails, so that the rest of a body makes no difference
-	for _, body := range db.Bodies(lacks...) {
+	for _, body := range db.Bodies(t, lacks...) {
 		text := strings.Join(body, " ")
 		if slices.ContainsFunc(deadEnds, func(prefix string) bool { return strings.HasPrefix(text, prefix) }) {
 			continue

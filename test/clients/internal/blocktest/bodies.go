@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
 )
@@ -32,7 +33,7 @@ var faults = []string{
 
 // Bodies returns the bodies of jobs and faults. The slow tier adds seeded random ones, and every sequence of up to
 // three steps. None has a step that is in without.
-func (db *Database) Bodies(without ...string) (bodies [][]string) {
+func (db *Database) Bodies(t *testing.T, without ...string) (bodies [][]string) {
 	if db.Kind == "sqlite" { // which has one writer at a time
 		without = append(slices.Clone(without), "deadlock")
 	}
@@ -48,13 +49,13 @@ func (db *Database) Bodies(without ...string) (bodies [][]string) {
 			}
 		}
 	}
-	extend(nil, testkit.ByTier(0, 0, 3))
-	for _, job := range slices.Concat(testkit.First(6, jobs), testkit.First(3, faults)) {
+	extend(nil, testkit.ByTier(t, 0, 0, 3))
+	for _, job := range slices.Concat(testkit.First(t, 6, jobs), testkit.First(t, 3, faults)) {
 		bodies = append(bodies, strings.Fields(job))
 	}
 	random := rand.New(rand.NewPCG(*seed, 0))
 	weighted := append(steps, "write", "write")
-	for range testkit.ByTier(0, 0, 100) {
+	for range testkit.ByTier(t, 0, 0, 100) {
 		body := make([]string, 4+random.IntN(4))
 		for i := range body {
 			body[i] = weighted[random.IntN(len(weighted))]

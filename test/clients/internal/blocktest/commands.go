@@ -19,7 +19,7 @@ import (
 
 // CommandDatabases returns the databases for [Database.CheckBesideCommands]. Below the slow tier, that is one SQLite file.
 func CommandDatabases(t *testing.T) []*Database {
-	if testkit.ByTier(true, true, false) {
+	if testkit.ByTier(t, true, true, false) {
 		return []*Database{onSQLite(t, "enforcing")}
 	}
 	all := Databases(t)

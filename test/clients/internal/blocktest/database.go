@@ -67,7 +67,7 @@ func Databases(t *testing.T) (all []*Database) {
 
 // TLSDatabases creates databases on new servers that have self-signed certificates. Only the slow tier has any.
 func TLSDatabases(t *testing.T) []*Database {
-	if testkit.ByTier(true, true, false) {
+	if testkit.ByTier(t, true, true, false) {
 		return nil
 	}
 	postgres, mysql := pgtest.Start(t), mytest.Start(t)

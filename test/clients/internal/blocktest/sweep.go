@@ -39,8 +39,8 @@ func (s Sweep) Check(t *testing.T, db *Database) {
 			bodies = append(bodies, body)
 		}
 	}
-	isFull := testkit.ByTier(false, false, true)
-	for i, body := range testkit.First(2, bodies) {
+	isFull := testkit.ByTier(t, false, false, true)
+	for i, body := range testkit.First(t, 2, bodies) {
 		healthy, end := w.try(body, fault{}), len(body)+1
 		switch {
 		case db.Kind == "sqlite": // which has no round trips

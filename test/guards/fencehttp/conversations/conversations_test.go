@@ -32,7 +32,12 @@ var sizes = func() []int {
 }()
 
 // crowd multiplies the number of slow clients.
-func crowd() int { return testkit.ByTier(1, 1, 10) }
+func crowd() int {
+	if testkit.Slow {
+		return 10
+	}
+	return 1
+}
 
 func guarded(p *proxy) bool { return !p.exempt }
 

@@ -54,7 +54,7 @@ func TestProxyBehavesLikeADirectConnection(t *testing.T) {
 			t.Parallel()
 			s := start(t, site)
 			direct := map[string]string{}
-			for _, variant := range testkit.First(5, variants) {
+			for _, variant := range testkit.First(t, 5, variants) {
 				if s.has(store) && !variant.s3 {
 					continue
 				}
@@ -62,7 +62,7 @@ func TestProxyBehavesLikeADirectConnection(t *testing.T) {
 					p := site.startProxy(t, s, variant)
 					for _, name := range slices.Sorted(maps.Keys(conversations)) {
 						c := conversations[name]
-						if !s.has(c.needs) || c.slow && testkit.ByTier(true, true, false) ||
+						if !s.has(c.needs) || c.slow && testkit.ByTier(t, true, true, false) ||
 							slices.ContainsFunc(c.through(p), func(d difference) bool { return d.unsupported }) {
 							continue
 						}

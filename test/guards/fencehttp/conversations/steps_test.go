@@ -61,5 +61,5 @@ func newBarrier(clients int) *barrier {
 // stall waits for all clients. In the slow tier, it then outlasts the time after which the proxy can evict one.
 func (b *barrier) stall() {
 	b.Wait()
-	time.Sleep(testkit.ByTier(0, 0, 2*time.Second))
+	time.Sleep(testkit.ByTier(t, 0, 0, 2*time.Second))
 }

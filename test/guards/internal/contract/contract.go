@@ -128,7 +128,7 @@ func Run(t *testing.T, open Open) {
 	}) {
 		run(t, open, name, scenario)
 	}
-	if testkit.ByTier(false, false, true) {
+	if testkit.ByTier(t, false, false, true) {
 		run(t, open, "TraceFailsClosedAndLeavesNothing", traceFailsClosedAndLeavesNothing)
 	}
 }

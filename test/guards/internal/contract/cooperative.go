@@ -55,7 +55,7 @@ func cooperativeGuardChecksOnlyTokens(g *guard) {
 			g.want(g.Objects, 0)
 		}
 	}
-	g.each(testkit.Cases(all, "guarded tables come and go", "a trace counts committed writes", "the manual's script is safe"))
+	g.each(testkit.Cases(g.t, all, "guarded tables come and go", "a trace counts committed writes", "the manual's script is safe"))
 }
 
 // wantCooperative checks the status, and that the writer's tokens are compared.

@@ -24,7 +24,7 @@ func onlyListedOperationsNeedAToken(g *guard) {
 	testkit.SkipIfShort(g.t, "runs the command line")
 	g.createTables()
 	g.admin("CREATE TABLE jobs (id INT PRIMARY KEY, state INT, note INT); INSERT INTO jobs VALUES (1, 0, 0)")
-	g.each(testkit.Cases(scenarios{
+	g.each(testkit.Cases(g.t, scenarios{
 		"each list replaces the last":      eachListOfOperations,
 		"the command line checks the list": operationsFlag,
 		"cascades need a token":            cascadesNeedAToken,
@@ -58,7 +58,7 @@ func (g *guard) wantOperations(o fence.TableOptions) {
 }
 
 func eachListOfOperations(g *guard) {
-	for i, o := range testkit.First(4, []fence.TableOptions{
+	for i, o := range testkit.First(g.t, 4, []fence.TableOptions{
 		jobs("insert,update,delete"), jobs("update,delete"), jobs("update", "state"), jobs("insert"), jobs("update"),
 		jobs("delete"), jobs("insert,update"), jobs("update,delete", "state"), jobs("insert,delete"),
 		jobs("insert,update,delete"),

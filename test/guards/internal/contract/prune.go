@@ -156,7 +156,7 @@ func patient(f Pruner) {
 
 func concurrent(f Pruner) {
 	// The writers continue until this many prunes have removed something.
-	rounds := testkit.ByTier(4, 4, 10)
+	rounds := testkit.ByTier(f.t, 4, 4, 10)
 	ctx, stop := context.WithTimeout(f.t.Context(), testkit.Patience)
 	var writers, pruners sync.WaitGroup
 	for w := range 3 {

@@ -146,7 +146,7 @@ func namesCompareByteForByte(g *guard) {
 		"'; drop table invoices; --", strings.Repeat("ä", 200), strings.Repeat("n", 500),
 	}
 	marks := g.status().Marks
-	reach := testkit.ByTier(1, 2, len(names)) // similar names are neighbours
+	reach := testkit.ByTier(g.t, 1, 2, len(names)) // similar names are neighbours
 	for n, name := range names {
 		i, others := invoice{g, name}, ""
 		for _, other := range names[max(0, n-reach):min(n+reach+1, len(names))] {
