@@ -4,17 +4,15 @@ import (
 	"context"
 	"errors"
 	"io"
+	"iter"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 )
 
-const (
-	// detachedRead is the most that one read of a detachedBody returns, in bytes.
-	detachedRead = 32 << 10
-	// interruptEvery is how often a read is interrupted until it returns. One that is just beginning replaces the deadline.
-	interruptEvery = 10 * time.Millisecond
-)
+// interruptEvery is how often a read is interrupted until it returns. One that is just beginning replaces the deadline.
+const interruptEvery = 10 * time.Millisecond
 
 var errServiceGone = errors.New("the connection to the service ended within the request's body")
 
@@ -26,70 +24,90 @@ var errServiceGone = errors.New("the connection to the service ended within the 
 //   - A transport waits for the read in progress before it reports an error or, with HTTP/2, ends a response.
 //
 // A deadline cannot end that read, because it would also cancel the client's request. So the read is left running until
-// the exchange is over.
+// the exchange is over. It runs in a coroutine, because a switch to that wakes no thread, as a handover to a goroutine
+// would for each read. So Read must not be called on a locked thread.
 type detachedBody struct {
 	source io.Reader
-	buffer []byte
-	turn   chan struct{} // is full while source is being read
+	ended  chan struct{} // is closed once source is no longer read
+
+	mu     sync.Mutex // is held while the coroutine runs
+	next   func() (int, error, bool)
+	buffer []byte // has the length of the next read
 
 	open  context.Context
-	close context.CancelFunc
+	close context.CancelCauseFunc
 	conn  atomic.Pointer[patientConn] // nil with a Config.Transport
 }
 
 func newDetachedBody(source io.Reader) *detachedBody {
-	b := &detachedBody{source: source, buffer: make([]byte, detachedRead), turn: make(chan struct{}, 1)}
-	b.open, b.close = context.WithCancel(context.Background())
+	b := &detachedBody{source: source, ended: make(chan struct{}), buffer: copyBuffers{}.Get()}
+	b.open, b.close = context.WithCancelCause(context.Background())
+	var stop func()
+	b.next, stop = iter.Pull2(b.reads)
+	context.AfterFunc(b.open, func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		stop() // waits for a read that was left running
+		copyBuffers{}.Put(b.buffer)
+		close(b.ended)
+	})
 	return b
 }
 
 // Read returns at once when the body is closed, or the connection to the service ends.
 func (b *detachedBody) Read(p []byte) (int, error) {
-	var gone <-chan struct{}
+	if b.open.Err() != nil {
+		return 0, context.Cause(b.open)
+	}
 	if conn := b.conn.Load(); conn != nil {
-		gone = conn.reading.Done()
+		defer context.AfterFunc(conn.reading, func() { b.close(errServiceGone) })()
 	}
-	select {
-	case b.turn <- struct{}{}:
-	case <-b.open.Done():
-		return 0, http.ErrBodyReadAfterClose
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.buffer = b.buffer[:min(len(p), copyBufferSize)]
+	n, err, _ := b.next()
+	if b.open.Err() != nil {
+		return 0, context.Cause(b.open)
 	}
-	var n int
-	err, done, size := http.ErrBodyReadAfterClose, make(chan struct{}), min(len(p), len(b.buffer))
-	go func() {
-		defer close(done)
-		if b.open.Err() == nil {
-			n, err = b.source.Read(b.buffer[:size])
+	return copy(p, b.buffer[:n]), err
+}
+
+// reads yields the result of each read of source. If the body is closed meanwhile, another goroutine yields in its place.
+func (b *detachedBody) reads(yield func(int, error) bool) {
+	gaveUp := make(chan struct{})
+	giveUp := func() {
+		defer close(gaveUp)
+		yield(0, nil)
+	}
+	for b.open.Err() == nil {
+		unwatch := context.AfterFunc(b.open, giveUp)
+		n, err := b.source.Read(b.buffer)
+		if !unwatch() {
+			<-gaveUp // an iterator must outlast its calls of yield
+			return
 		}
-		<-b.turn
-	}()
-	select {
-	case <-done:
-		return copy(p, b.buffer[:n]), err
-	case <-b.open.Done():
-		return 0, http.ErrBodyReadAfterClose
-	case <-gone:
-		b.close()
-		return 0, errServiceGone
+		if !yield(n, err) {
+			return
+		}
 	}
 }
 
 // Close leaves the client's body to the server.
 func (b *detachedBody) Close() error {
-	b.close()
+	b.close(http.ErrBodyReadAfterClose)
 	return nil
 }
 
 // abandon ends the read of an incomplete body, which must not outlive the handler. Unless hangUp is set, net/http then
 // reads some more of it, because a client may look for its response only after it has sent everything.
 func (b *detachedBody) abandon(control *http.ResponseController, hangUp bool) {
-	b.close()
+	b.close(http.ErrBodyReadAfterClose)
 	for reading := true; reading; {
 		if control.SetReadDeadline(time.Now()) != nil {
 			return
 		}
 		select {
-		case b.turn <- struct{}{}:
+		case <-b.ended:
 			reading = false
 		case <-time.After(interruptEvery):
 		}
