@@ -10,40 +10,40 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// The values of Result.Case. They are released, and docs/guards/verify.md defines each.
+// The values of Result.Case, and what each expects. They are released, so none may change.
 const (
-	caseTokensRise        = 1
-	caseLevel             = 2
-	caseFirstToken        = 3
-	caseLargerToken       = 4
-	caseLateWrite         = 5
-	caseEqualToken        = 6
-	caseLateOnOtherPath   = 7
-	caseNoToken           = 8
-	caseRestart           = 9
-	caseSeal              = 11
-	caseOtherResource     = 12
-	caseDeletion          = 15
-	caseMarkOutlivesValue = 16
-	caseOtherHolder       = 19
-	caseInvalidToken      = 20
-	caseComparison        = 21
-	caseSimilarName       = 23
-	caseQuotedName        = 24
-	caseOpenFirstWrite    = 25
-	caseOpenLaterWrite    = 26
-	caseLateDuringWrite   = 27
-	caseAbortedWrite      = 28
-	caseRace              = 30
-	caseLostUpdate        = 38
-	caseIndependence      = 56
-	caseColumns           = 57
-	caseInsert            = 58
-	caseMaintenance       = 59
-	caseEviction          = 60
-	casePruning           = 61
-	caseOperations        = 62
-	caseEndedLease        = 63
+	caseTokensRise        = 1  // The cluster's tokens increase, and are above the mark.
+	caseLevel             = 2  // The enforcement level is not "not enforced".
+	caseFirstToken        = 3  // A holder's write is accepted.
+	caseLargerToken       = 4  // A larger token is accepted and raises the mark.
+	caseLateWrite         = 5  // A late write is rejected, and does not arrive afterwards.
+	caseEqualToken        = 6  // The same token is accepted again.
+	caseLateOnOtherPath   = 7  // A mark raised on one path rejects a late write on every other.
+	caseNoToken           = 8  // A write without a token is rejected.
+	caseRestart           = 9  // Marks and values survive --restart.
+	caseSeal              = 11 // A seal raises the mark without changing the value.
+	caseOtherResource     = 12 // The token of another resource is rejected.
+	caseDeletion          = 15 // Deleting needs the current token.
+	caseMarkOutlivesValue = 16 // The mark remains after the data is deleted.
+	caseOtherHolder       = 19 // A second holder of the same token is rejected.
+	caseInvalidToken      = 20 // Numbers outside the range of tokens are rejected.
+	caseComparison        = 21 // Tokens are compared as 64-bit integers.
+	caseSimilarName       = 23 // Names are compared byte for byte.
+	caseQuotedName        = 24 // A name may contain quotes and other special characters.
+	caseOpenFirstWrite    = 25 // A successor waits for an open write that has just raised the mark, or that write fails.
+	caseOpenLaterWrite    = 26 // The same, for an open write whose token was already the mark.
+	caseLateDuringWrite   = 27 // A late write does not pass while the successor's write is open.
+	caseAbortedWrite      = 28 // After an aborted write, the mark and the previous holder's access agree.
+	caseRace              = 30 // If two holders write at the same moment, the newer value remains.
+	caseLostUpdate        = 38 // Sealing prevents a lost update. Without --authority, two lines first show the loss.
+	caseIndependence      = 56 // One resource's mark does not affect another's.
+	caseColumns           = 57 // --columns exempts only the other columns.
+	caseInsert            = 58 // --allow-insert exempts only resources that were never claimed.
+	caseMaintenance       = 59 // Maintenance lasts one transaction, keeps the mark, and is recorded.
+	caseEviction          = 60 // A stalled holder is evicted, and its successor commits.
+	casePruning           = 61 // After a prune, live leases are accepted and a late holder is rejected.
+	caseOperations        = 62 // --operations exempts only the other operations.
+	caseEndedLease        = 63 // A proxy with --authority rejects an ended lease whose token is above the mark.
 )
 
 // everyPath runs the core cases on each write path, with two new leases each.

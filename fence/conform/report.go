@@ -39,7 +39,7 @@ type Used struct {
 
 // Result is one expectation and its outcome.
 type Result struct {
-	// Case identifies what was checked. docs/guards/verify.md defines the numbers.
+	// Case identifies what was checked. cases.go defines the numbers, which stay the same in every release.
 	Case int `json:"case"`
 	// Path is the write path, if one was involved.
 	Path     string `json:"path,omitempty"`
