@@ -20,6 +20,8 @@ func pageOf(heading string) string {
 	case "Volumes or machines were restored from snapshots", "Split brain", "Keep the old cluster", "Keep the new cluster",
 		"Nodes say that their states differ", "One node has diverged", "Finish a recovery", "Resume":
 		return recoveryPage
+	case "If no node reports a higher level":
+		return upgradingPage
 	case "Join the other nodes", "Form a new cluster":
 		return byHandPage
 	case "Update and copy", "Save a node's memory", stopNodes, "Prepare new machines", "Recover a survivor", "Restore a backup",

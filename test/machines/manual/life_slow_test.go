@@ -51,6 +51,12 @@ settled() {
   kill -0 $HOLDER
   [ "$(token_of_life)" = "$HELD" ]
 }
+take_printed_steps() {
+  local node
+  bash -ec "$(grep -E '^  (scp|ssh) ' printed)" || return
+  for node in $(sed -n 's/^Then restart these nodes.*: //p' printed | tr -d ,); do ssh $node systemctl restart highwater || return; done
+  eval "$(grep -E '^  (\. |highwater health )' printed)"
+}
 touch accepted revoked
 `
 
@@ -70,6 +76,18 @@ func (l *life) change(page, heading string) {
 			return command + " >> accepted"
 		case strings.Contains(command, "--max-restarts"):
 			return command + "; [ $? = 1 ]"
+		}
+		return command
+	})
+}
+
+// update follows a section of toolingPage that leaves the steps after each update to the update's output.
+func (l *life) update(heading string) {
+	l.t.Helper()
+	l.t.Log(heading)
+	l.follow(toolingPage, []string{heading}, func(_, command string) string {
+		if strings.HasPrefix(command, "highwater init ") {
+			return command + " > printed && take_printed_steps"
 		}
 		return command
 	})
@@ -174,17 +192,22 @@ func TestClusterLivesThroughEveryChangeWithOwnTooling(t *testing.T) {
 		l.followFor(toolingPage, "Upgrade or restart", "n3", node)
 		l.must(fmt.Sprintf(`runs_binary n%d "$(command -v highwater)"`, node))
 	}
-	for _, step := range []struct{ before, heading, after string }{
-		{"highwater key new --name app --right 'lease:*' --add-to cluster/keys >> accepted", "Update and copy", ""},
-		{"new_machine 4 5", "Add a node", "grep n5= n1/etc/highwater.env"},
-		{"highwater leader transfer --to n1", "Remove a node", "[ $(addresses | wc -l) = 3 ]"},
-		{"", "Copy with sudo", ""},
-		{"", "Replace a node", "[ -d n2/lib/highwater.old/wal ]"},
-		{"machine halt n3; machine boot n3=9", "Change an address", "await 'highwater node list | grep 10.0.0.9:8401'"},
-		{"cp n1/etc/ca.crt old.crt", "Rotate the CA", `[[ $(< n1/etc/ca.crt) != *"$(< old.crt)"* ]]`},
+	change := func(heading string) { l.change(toolingPage, heading) }
+	for _, step := range []struct {
+		before         string
+		follow         func(heading string)
+		heading, after string
+	}{
+		{"highwater key new --name app --right 'lease:*' --add-to cluster/keys >> accepted", change, "Update and copy", ""},
+		{"new_machine 4 5", l.update, "Add a node", "grep n5= n1/etc/highwater.env; [ $(addresses | wc -l) = 5 ]"},
+		{"highwater leader transfer --to n1", l.update, "Remove a node", "[ $(addresses | wc -l) = 3 ]"},
+		{"", change, "Copy with sudo", ""},
+		{"", change, "Replace a node", "[ -d n2/lib/highwater.old/wal ]"},
+		{"machine halt n3; machine boot n3=9", l.update, "Change an address", "await 'highwater node list | grep 10.0.0.9:8401'"},
+		{"cp n1/etc/ca.crt old.crt", l.update, "Rotate the CA", `[[ $(< n1/etc/ca.crt) != *"$(< old.crt)"* ]]`},
 	} {
 		l.must(step.before)
-		l.change(toolingPage, step.heading)
+		step.follow(step.heading)
 		l.must(step.after + "\nsettled")
 	}
 	l.replaceMachine(toolingPage)

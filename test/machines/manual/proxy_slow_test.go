@@ -92,13 +92,14 @@ func (r *proxyReader) install() {
 	r.must(`machine install highwater-old.deb proxy; ssh proxy install -d -o nobody /srv/marks; start_by_hand /srv/marks
 		earlier=$(highwater acquire exports/earlier); gets 200 through_proxy $earlier earlier/a`)
 	r.section("Install", func(command string) {
-		if strings.Contains(command, "mv ") {
+		if strings.Contains(command, "dpkg ") {
 			// A reader is slower than the nodes' reload of their API keys.
 			r.must(`for n in 1 2 3; do
 			  await curl -fsS --cacert cluster/certs/ca.crt --oauth2-bearer "$(< proxy-api-key)" https://10.0.0.$n:8400/v1/cluster
 			done`)
 			r.must(r.block("PROXY_ARGS='https") + `stop_by_hand
 				printf '%s\n' SSL_CERT_FILE=/etc/highwater-proxy/ca.crt HIGHWATER_QUARANTINE=2s >> highwater-proxy/proxy.env`)
+			r.section("Replace a proxy that you started yourself", nil)
 		}
 	})
 	r.must(isConfirming + "take_over; await " + holderWrites + staleIsRejected + `gets 403 direct none
