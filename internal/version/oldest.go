@@ -15,10 +15,10 @@ const UpgradeAdvice = "either stop all nodes and then start them on " + Number +
 
 // TooOld reports whether v, such as "v0.14.0", is older than Oldest. It ignores a suffix such as "+1a2b3c4". Text that
 // is not a version counts as too old, and so does "".
-func TooOld(v string) bool { return slices.Compare(numbers(v), numbers(Oldest)) < 0 }
+func TooOld(v string) bool { return slices.Compare(Numbers(v), Numbers(Oldest)) < 0 }
 
-// numbers returns the major, minor and patch numbers, or nil if v is not a version.
-func numbers(v string) []uint {
+// Numbers returns the major, minor and patch numbers, or nil if v is not a version.
+func Numbers(v string) []uint {
 	n := make([]uint, 3)
 	if _, err := fmt.Sscanf(v, "v%d.%d.%d", &n[0], &n[1], &n[2]); err != nil {
 		return nil

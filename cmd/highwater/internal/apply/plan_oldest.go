@@ -52,7 +52,7 @@ func (p *planner) refuseMixedReleases() {
 			delete(old, s.id)
 		case actStart, actJoin, actRestart:
 			delete(old, s.id)
-			if len(old) > 0 && slices.Compare(releaseOf(s.check.version), releaseOf(version.Oldest)) > 0 {
+			if len(old) > 0 && slices.Compare(version.Numbers(s.check.version), version.Numbers(version.Oldest)) > 0 {
 				p.refusals = append(p.refusals, adviseUpgrade(s.machine, old))
 				return
 			}

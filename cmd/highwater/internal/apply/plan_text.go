@@ -13,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+	"github.com/highwater/highwater/internal/version"
 )
 
 // Step is a line of a plan. It contains no secret.
@@ -66,21 +67,9 @@ func (p *plan) node(f *facts, m *machine) Node {
 	if p.has(m.id, actStart, actJoin, actRestart) && (m.unitBinary == "" || m.unitBinary == m.binary || f.Package != "") {
 		n.VersionAfter = m.check.version
 	}
-	before, after := releaseOf(n.VersionBefore), releaseOf(n.VersionAfter)
+	before, after := version.Numbers(n.VersionBefore), version.Numbers(n.VersionAfter)
 	n.Downgrade = after != nil && slices.Compare(after, before) < 0
 	return n
-}
-
-var releaseNumber = regexp.MustCompile(`\d+\.\d+\.\d+`)
-
-// releaseOf returns the three numbers of a version, or nil.
-func releaseOf(version string) (numbers []int) {
-	for part := range strings.SplitSeq(releaseNumber.FindString(version), ".") {
-		if number, err := strconv.Atoi(part); err == nil {
-			numbers = append(numbers, number)
-		}
-	}
-	return numbers
 }
 
 // lines describes the steps, and adds the cautions.
