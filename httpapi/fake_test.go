@@ -381,9 +381,7 @@ func send(t testing.TB, addr, method, target, body string, headers ...string) re
 		raw += "Content-Length: " + strconv.Itoa(len(body)) + "\r\n"
 	}
 	a := exchange(t, addr, method, raw+"Connection: close\r\n\r\n"+body)
-	if err := conforms(method, target, body, a.StatusCode, a.Header.Get("Content-Type"), string(a.body)); err != nil {
-		t.Errorf("%s %s %.80s: %v\n%d %s", method, target, body, err, a.StatusCode, a.body)
-	}
+	recordExchange(t, method, target, body, a)
 	return a
 }
 

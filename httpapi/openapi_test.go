@@ -1,198 +1,94 @@
 package httpapi
 
 import (
-	"bytes"
-	"encoding/json/v2"
-	"fmt"
-	"net/url"
+	"encoding/gob"
+	"os"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
-	"sync"
 	"testing"
 
-	"github.com/getkin/kin-openapi/openapi3"
 	"github.com/gorilla/mux"
+	"go.yaml.in/yaml/v3"
 
-	"github.com/highwater/highwater/httpapi/wire"
-	"github.com/highwater/highwater/lease"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // parameterPattern is a parameter in a path of OpenAPI or mux.
 var parameterPattern = regexp.MustCompile(`\{[^}]*\}`)
 
-// spec is the contract with unlisted fields forbidden, so that every new response field must be documented.
-var spec = sync.OnceValues(func() (*openapi3.T, error) {
-	loader := openapi3.NewLoader()
-	doc, err := loader.LoadFromData(bytes.ReplaceAll(contract, []byte("x-one-of:"), []byte("oneOf:")))
-	if err != nil {
-		return nil, err
-	}
-	if err := doc.Validate(loader.Context); err != nil {
-		return nil, err
-	}
-	no := false
-	var close func(ref *openapi3.SchemaRef)
-	close = func(ref *openapi3.SchemaRef) {
-		if ref == nil || ref.Value == nil {
-			return
-		}
-		s := ref.Value
-		if s.Type.Is("object") && s.AdditionalProperties.Has == nil {
-			s.AdditionalProperties.Has = &no
-			for _, p := range s.Properties {
-				close(p)
-			}
-		}
-		close(s.Items)
-	}
-	for _, s := range doc.Components.Schemas {
-		close(s)
-	}
-	return doc, nil
-})
-
-// specOperation returns the contract's operation for a request, or nil.
-func specOperation(method, path string) (*openapi3.Operation, error) {
-	doc, err := spec()
-	if err != nil {
-		return nil, err
-	}
-	if method == "HEAD" {
-		method = "GET"
-	}
-	for template, item := range doc.Paths.Map() {
-		if pathPattern(template).MatchString(path) {
-			return item.GetOperation(method), nil
-		}
-	}
-	return nil, nil
+// contractOperation is the part of an operation in openapi.yaml that a route's row repeats.
+type contractOperation struct {
+	OperationID string `yaml:"operationId"`
+	Parameters  []contractParameter
+	Security    *[]any
+	RequestBody any `yaml:"requestBody"`
 }
 
-var pathPatterns sync.Map // every response of every test needs them
-
-// pathPattern returns the expression that matches the paths of a template.
-func pathPattern(template string) *regexp.Regexp {
-	pattern, ok := pathPatterns.Load(template)
-	if !ok {
-		parts := parameterPattern.Split(template, -1)
-		for i := range parts {
-			parts[i] = regexp.QuoteMeta(parts[i])
-		}
-		pattern = regexp.MustCompile("^" + strings.Join(parts, ".+") + "$")
-		pathPatterns.Store(template, pattern)
-	}
-	return pattern.(*regexp.Regexp)
+type contractParameter struct {
+	Ref      string `yaml:"$ref"`
+	Name, In string
 }
 
-// seen records the operations and statuses that were checked.
-var seen sync.Map
-
-// conforms checks a request and its response against the contract.
-func conforms(method, target, body string, status int, contentType, answer string) error {
-	path, rawQuery, _ := strings.Cut(target, "?")
-	o, err := specOperation(method, path)
-	if o == nil || err != nil {
-		return err
+// contractPaths returns the operations by their path, with each parameter as {}, and by their method.
+func contractPaths(t *testing.T) map[string]map[string]contractOperation {
+	var doc struct {
+		Paths      map[string]map[string]yaml.Node
+		Components struct{ Parameters map[string]contractParameter }
 	}
-	seen.Store(fmt.Sprint(o.OperationID, " ", status), true)
-	if status < 300 {
-		if err := requestConforms(o, path, rawQuery, body); err != nil {
-			return fmt.Errorf("%s took what the contract does not have: %w", o.OperationID, err)
+	testkit.Must(t, yaml.Unmarshal(contract, &doc))
+	paths := map[string]map[string]contractOperation{}
+	for template, item := range doc.Paths {
+		operations := map[string]contractOperation{}
+		delete(item, "parameters") // of the path
+		for method, node := range item {
+			var o contractOperation
+			testkit.Must(t, node.Decode(&o))
+			for i, p := range o.Parameters {
+				if p.Ref != "" {
+					o.Parameters[i] = doc.Components.Parameters[strings.TrimPrefix(p.Ref, "#/components/parameters/")]
+				}
+			}
+			operations[strings.ToUpper(method)] = o
 		}
+		paths[parameterPattern.ReplaceAllString(template, "{}")] = operations
 	}
-	response := o.Responses.Status(status)
-	if response == nil {
-		response = o.Responses.Default()
-		if status < 300 {
-			return fmt.Errorf("%s answers %d, which the contract does not have", o.OperationID, status)
-		}
-	}
-	content := response.Value.Content[contentType]
-	if content == nil {
-		return fmt.Errorf("%s answers %s, which the contract does not have", o.OperationID, contentType)
-	}
-	if method == "HEAD" {
-		return nil
-	}
-	if strings.HasSuffix(contentType, "json") {
-		return matches(content.Schema, answer)
-	}
-	return content.Schema.Value.VisitJSON(answer)
+	return paths
 }
 
-func matches(schema *openapi3.SchemaRef, text string) error {
-	var value any
-	if err := json.Unmarshal([]byte(text), &value); err != nil {
-		return err
+// recordExchange keeps a request and its response for test/api/contract, which checks them against the contract's
+// schemas. That takes a library which the users of this module should not inherit.
+func recordExchange(t testing.TB, method, target, body string, a response) {
+	dir := os.Getenv("HIGHWATER_EXCHANGES")
+	if dir == "" {
+		return
 	}
-	return schema.Value.VisitJSON(value, openapi3.MultiErrors(), openapi3.EnableFormatValidation())
-}
-
-func requestConforms(o *openapi3.Operation, path, rawQuery, body string) error {
-	if body != "" {
-		if o.RequestBody == nil {
-			return fmt.Errorf("a body")
-		}
-		if content := o.RequestBody.Value.Content["application/json"]; content != nil {
-			if err := matches(content.Schema, body); err != nil {
-				return err
-			}
-		}
-	} else if o.RequestBody != nil && o.RequestBody.Value.Required {
-		return fmt.Errorf("no body")
-	}
-	values, err := url.ParseQuery(rawQuery)
-	if err != nil {
-		return err
-	}
-	for name := range values {
-		p := o.Parameters.GetByInAndName("query", name)
-		if p == nil {
-			return fmt.Errorf("the parameter %s", name)
-		}
-		var value any = values.Get(name)
-		switch {
-		case p.Schema.Value.Type.Is("integer"):
-			if value, err = strconv.ParseFloat(values.Get(name), 64); err != nil {
-				return err
-			}
-		case p.Schema.Value.Type.Is("array"):
-			var list []any
-			for part := range strings.SplitSeq(values.Get(name), ",") {
-				list = append(list, part)
-			}
-			value = list
-		}
-		if err := p.Schema.Value.VisitJSON(value); err != nil {
-			return fmt.Errorf("the parameter %s: %w", name, err)
-		}
-	}
-	return nil
+	file, err := os.CreateTemp(dir, "")
+	testkit.Must(t, err)
+	defer file.Close()
+	testkit.Must(t, gob.NewEncoder(file).Encode(testkit.Exchange{
+		Test: t.Name(), Method: method, Target: target, Body: body,
+		Status: a.StatusCode, ContentType: a.Header.Get("Content-Type"), Response: string(a.body),
+	}))
 }
 
 // Every path and method of the router is in the contract, and nothing else.
 func TestContractHasEveryRoute(t *testing.T) {
 	f, addr := serve(t)
-	doc, err := spec()
-	if err != nil {
-		t.Fatal(err)
-	}
 	want := map[string]string{}
-	for path, item := range doc.Paths.Map() {
+	for path, item := range contractPaths(t) {
 		var methods []string
-		for method := range item.Operations() {
+		for method := range item {
 			methods = append(methods, method)
 			if method == "GET" {
 				methods = append(methods, "HEAD")
 			}
 		}
 		slices.Sort(methods)
-		want[parameterPattern.ReplaceAllString(path, "{}")] = strings.Join(methods, ", ")
+		want[path] = strings.Join(methods, ", ")
 	}
 	routes := newAPI(Config{Authority: f, Cluster: cluster, NoSockets: true}).routes // sockets are private
-	err = routes.Walk(func(route *mux.Route, _ *mux.Router, _ []*mux.Route) error {
+	err := routes.Walk(func(route *mux.Route, _ *mux.Router, _ []*mux.Route) error {
 		template := route.GetName()
 		path := parameterPattern.ReplaceAllString(template, "{}")
 		if got := send(t, addr, "PATCH", strings.ReplaceAll(path, "{}", "1"), "").Header.Get("Allow"); got != want[path] {
@@ -211,15 +107,16 @@ func TestContractHasEveryRoute(t *testing.T) {
 
 // Each row has the query parameters, the kind of body and the authentication that the contract gives it.
 func TestRowsMatchTheContract(t *testing.T) {
+	paths := contractPaths(t)
 	for _, r := range routes {
-		o, err := specOperation(r.method, parameterPattern.ReplaceAllString(r.path, "1"))
-		if o == nil {
-			t.Fatalf("the contract lacks %s %s: %v", r.method, r.path, err)
+		o, ok := paths[parameterPattern.ReplaceAllString(r.path, "{}")][r.method]
+		if !ok {
+			t.Fatalf("the contract lacks %s %s", r.method, r.path)
 		}
 		var query []string
 		for _, p := range o.Parameters {
-			if p.Value.In == "query" {
-				query = append(query, p.Value.Name)
+			if p.In == "query" {
+				query = append(query, p.Name)
 			}
 		}
 		slices.Sort(query)
@@ -235,8 +132,8 @@ func TestRowsMatchTheContract(t *testing.T) {
 	}
 }
 
-// A valid request reaches every success that the contract lists. send checks each response against the contract.
-func TestContractHoldsForEverySuccess(t *testing.T) {
+// These requests reach every success that the contract lists.
+func TestValidRequestsSucceed(t *testing.T) {
 	_, addr := serve(t)
 	for _, r := range append(slices.DeleteFunc(slices.Clone(every), func(r struct{ method, target, body string }) bool { return r.target == "/v1/cluster/backup" }), []struct{ method, target, body string }{
 		{"PUT", "/v1/sequences/frozen", `{"start":1}`}, {"GET", "/v1/node/pause", ""}, {"DELETE", "/v1/node/pause", ""},
@@ -244,32 +141,8 @@ func TestContractHoldsForEverySuccess(t *testing.T) {
 		{"GET", "/v1/inspect/prefixes", ""}, {"GET", "/v1/inspect/history/a", ""}, {"GET", "/v1/inspect/slots/a", ""},
 		{"GET", "/v1/cluster", ""}, {"GET", "/livez", ""}, {"GET", "/readyz", ""}, {"GET", "/openapi.yaml", ""}, {"GET", "/", ""}, {"GET", "/ui/console.js", ""},
 	}...) {
-		send(t, addr, r.method, r.target, r.body)
-	}
-	doc, err := spec()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, item := range doc.Paths.Map() {
-		for _, o := range item.Operations() {
-			for status := range o.Responses.Map() {
-				if _, ok := seen.Load(o.OperationID + " " + status); !ok && strings.HasPrefix(status, "2") && !slices.Contains([]string{"events", "backup", "metrics"}, o.OperationID) {
-					t.Errorf("no test has had %s of %s", status, o.OperationID)
-				}
-			}
-		}
-	}
-	for _, e := range []lease.Event{
-		event(7, lease.EventGranted, "a"),
-		{ID: at(7), Type: lease.EventQueued, Resource: "a", Holder: "h", At: granted},
-		{ID: at(7), Type: lease.EventRevoked, Resource: "a", Token: 7, Holder: "h", At: granted, Reason: "r", SupersededBy: 8},
-	} {
-		data, err := json.Marshal(wire.FromEvent(e))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := matches(doc.Components.Schemas["Event"], string(data)); err != nil {
-			t.Errorf("%s: %v", data, err)
+		if a := send(t, addr, r.method, r.target, r.body); a.StatusCode >= 300 {
+			t.Errorf("%s %s returned %d, want success: %s", r.method, r.target, a.StatusCode, a.body)
 		}
 	}
 }

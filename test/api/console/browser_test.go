@@ -1,9 +1,10 @@
-package httpapi
+// Package console tests the web console in Chromium.
+package console
 
 import (
 	"bufio"
 	"encoding/json"
-	goflag "flag"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,7 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-var screenshots = goflag.String("screenshots", "", "save an image of each checked view of the console in this directory")
+var screenshots = flag.String("screenshots", "", "save an image of each checked view of the console in this directory")
 
 // browser drives one Chromium page through the DevTools protocol: NUL-terminated JSON on descriptors 3 and 4.
 type browser struct {

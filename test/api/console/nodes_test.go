@@ -1,16 +1,20 @@
-package httpapi
+package console
 
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json/v2"
 	"fmt"
 	"net/http"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/httpapi/auth"
 	"github.com/highwater/highwater/internal/testkit"
 )
 
@@ -23,8 +27,7 @@ type realNode struct {
 	apiKey  string // for post
 }
 
-// startNodes starts a cluster with one node for each binary. It does not use clustertest, because go mod tidy would
-// then download that package's database drivers for users of clienttest.
+// startNodes starts a cluster with one node for each binary.
 func startNodes(t *testing.T, binaries []string, flags ...string) (nodes []*realNode) {
 	var members []string
 	for i, binary := range binaries {
@@ -40,6 +43,21 @@ func startNodes(t *testing.T, binaries []string, flags ...string) (nodes []*real
 		n.start()
 	}
 	return nodes
+}
+
+// newKeys writes an auth file in which each API key is named after its permissions.
+func newKeys(t *testing.T, names ...string) (file string, key func(name string) string) {
+	file, keys := filepath.Join(t.TempDir(), "keys"), map[string]string{}
+	var lines []byte
+	for _, name := range names {
+		secret, line, err := auth.New(name, strings.Fields(name))
+		testkit.Must(t, err)
+		text, err := json.Marshal(line)
+		testkit.Must(t, err)
+		lines, keys[name] = fmt.Appendln(lines, string(text)), secret
+	}
+	testkit.Must(t, os.WriteFile(file, lines, 0o600))
+	return file, func(name string) string { return keys[name] }
 }
 
 func (n *realNode) start() {

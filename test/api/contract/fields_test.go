@@ -1,4 +1,4 @@
-package httpapi
+package contract
 
 import (
 	"errors"
@@ -11,13 +11,13 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 
 	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
-// TestFieldsMatchTheContract compares wire's parsers with the request bodies in openapi.yaml. It is not in wire,
-// because a module that imports the client downloads the dependencies of wire's tests.
+// TestFieldsMatchTheContract compares wire's parsers with the request bodies in openapi.yaml.
 func TestFieldsMatchTheContract(t *testing.T) {
-	doc, err := openapi3.NewLoader().LoadFromData(contract)
+	doc, err := openapi3.NewLoader().LoadFromFile(testkit.Path("httpapi/openapi.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}

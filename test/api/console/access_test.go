@@ -1,4 +1,4 @@
-package httpapi
+package console
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/highwater/highwater/httpapi"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
@@ -15,9 +16,8 @@ func TestConsoleShowsAKeyWhatItMayRead(t *testing.T) {
 	t.Parallel()
 	b := newBrowser(t)
 	const exporter, tenant = "lease:exports/ sequence:exports/", "lease:invoices/ read:invoices/late/ lease:refunds/ read:exports/0"
-	ring := newKeyring(t, exporter, tenant, "admin:*")
-	key := func(name string) string { return strings.TrimPrefix(ring.sent[name], "Authorization: Bearer ") }
-	n := startNodes(t, []string{testbin.Current(t)}, "--auth-file", ring.path)[0]
+	authFile, key := newKeys(t, exporter, tenant, "admin:*")
+	n := startNodes(t, []string{testbin.Current(t)}, "--auth-file", authFile)[0]
 	n.apiKey = key(tenant)
 	for i := range 24 {
 		n.acquire(fmt.Sprintf("/invoices/late/%02d", i), "billing", "")
@@ -82,7 +82,7 @@ func TestConsoleAsksAgainAfterAPermissionIsGranted(t *testing.T) {
 	t.Parallel()
 	b := newBrowser(t)
 	var granted atomic.Bool
-	node := New(Config{Authority: &fake{leader: "n2"}, Cluster: cluster})
+	node := httpapi.New(httpapi.Config{Authority: new(fake), Cluster: cluster})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/v1/") && !granted.Load() {
 			http.Error(w, `{"type":"urn:highwater:problem:forbidden","title":"Permission denied"}`, http.StatusForbidden)

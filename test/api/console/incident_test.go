@@ -1,4 +1,4 @@
-package httpapi
+package console
 
 import (
 	"fmt"
@@ -17,9 +17,8 @@ func TestConsoleDuringIncident(t *testing.T) {
 	t.Parallel()
 	b := newBrowser(t)
 	const app = "lease:* sequence:*"
-	ring := newKeyring(t, app, "read:*", "operate:*")
-	key := func(name string) string { return strings.TrimPrefix(ring.sent[name], "Authorization: Bearer ") }
-	nodes := startNodes(t, []string{testbin.Current(t), testbin.Current(t), testbin.Oldest(t)}, "--auth-file", ring.path)
+	authFile, key := newKeys(t, app, "read:*", "operate:*")
+	nodes := startNodes(t, []string{testbin.Current(t), testbin.Current(t), testbin.Oldest(t)}, "--auth-file", authFile)
 	api := &url.URL{Scheme: "http", Host: nodes[0].addr}
 	gateway := httptest.NewServer(http.StripPrefix("/highwater", httputil.NewSingleHostReverseProxy(api)))
 	defer gateway.Close()

@@ -1,4 +1,4 @@
-package httpapi
+package console
 
 import (
 	"slices"
@@ -44,7 +44,7 @@ func TestConsoleMarksEveryStatementWithoutAQuorum(t *testing.T) {
 		{"resource=free", "#history", "Holders"},
 		{"token=1", "#grant", "held worker"},
 		{"token=99", "#grant", "token 99 has not been issued"},
-		{"tab=sessions&session=" + sessionID.String(), "#session", "The session has ended"},
+		{"tab=sessions&session=0123456789abcdef0123456789abcdef", "#session", "The session has ended"},
 		{"tab=sessions", "#sessions", "Session"},
 		{"tab=sequences", "#sequences", "Sequence"},
 		{"holder=nobody", "#leases", "Resource"},

@@ -1,4 +1,4 @@
-package httpapi
+package console
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/httpapi"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/lease"
 )
@@ -15,10 +16,8 @@ import (
 func TestConsoleShowsEventsWhenOlderOnesAreGone(t *testing.T) {
 	t.Parallel()
 	b := newBrowser(t)
-	f, addr := serve(t)
-	f.addEvents(event(5999, lease.EventGranted, "burst/older"), event(6000, lease.EventGranted, "burst/newest"))
-	f.set(func(f *fake) { f.oldest = 5990 })
-	b.open("http://" + addr + "/#tab=events")
+	f := &fake{oldest: 5990, events: []lease.Event{grant(5999, "burst/older"), grant(6000, "burst/newest")}}
+	b.open(f.serve(t) + "/#tab=events")
 	b.see("#events tbody tr", "burst/newest")
 	b.see("#events", "burst/older")
 	b.checkAccessible("events")
@@ -27,8 +26,8 @@ func TestConsoleShowsEventsWhenOlderOnesAreGone(t *testing.T) {
 func TestConsoleShowsPoolsVersionsAndWarnings(t *testing.T) {
 	t.Parallel()
 	b := newBrowser(t)
-	f, _ := serve(t)
-	node := New(Config{Authority: f, Cluster: func() wire.Cluster {
+	f := new(fake)
+	node := httpapi.New(httpapi.Config{Authority: f, Cluster: func() wire.Cluster {
 		return wire.Cluster{Node: "n1", Leader: "n1", FailureTolerance: new(0), Nodes: []wire.Node{
 			{ID: "n1", Healthy: true, Version: "v0.16.0", Commit: "1a2b3c4d5e", OwnReason: "its API certificate expires"},
 			{ID: "n2", Version: "v0.15.0", OwnReason: "not responding: timed out", HTTPAddr: "n2:8400", ClusterAddr: "[::1]:8401"},
@@ -63,11 +62,11 @@ func TestConsoleShowsPoolsVersionsAndWarnings(t *testing.T) {
 func TestConsoleShowsAWarningAboutTheClusterOnce(t *testing.T) {
 	t.Parallel()
 	b := newBrowser(t)
-	f, _ := serve(t)
+	f := new(fake)
 	const shared = "tokens are not protected against a rollback of storage: %s; " +
 		"see Tokens are not protected in docs/incidents.md"
 	long := strings.Repeat("its disk is slow, ", 30)
-	server := httptest.NewServer(New(Config{Authority: f, Cluster: func() wire.Cluster {
+	server := httptest.NewServer(httpapi.New(httpapi.Config{Authority: f, Cluster: func() wire.Cluster {
 		return wire.Cluster{Node: "n1", Leader: "n1", FailureTolerance: new(1), Nodes: []wire.Node{
 			{ID: "n1", Healthy: true, Version: "v0.16.0", ClusterWarning: fmt.Sprintf(shared, "n2 differs")},
 			{ID: "n2", Healthy: true, Version: "v0.16.0", OwnReason: "first; last", ClusterWarning: fmt.Sprintf(shared, "n1 differs")},
@@ -90,8 +89,8 @@ func TestConsoleShowsAWarningAboutTheClusterOnce(t *testing.T) {
 func TestConsoleWarnsOfFrozenSequences(t *testing.T) {
 	t.Parallel()
 	b := newBrowser(t)
-	f, _ := serve(t)
-	server := httptest.NewServer(New(Config{Authority: f, Cluster: func() wire.Cluster {
+	f := new(fake)
+	server := httptest.NewServer(httpapi.New(httpapi.Config{Authority: f, Cluster: func() wire.Cluster {
 		nodes := []wire.Node{{ID: "n1", Healthy: true}, {ID: "n2", Healthy: true}, {ID: "n3", Healthy: true}}
 		return wire.Cluster{Node: "n1", Leader: "n1", FailureTolerance: new(1), Nodes: nodes, FrozenSequenceCount: 2}
 	}}))
@@ -105,7 +104,7 @@ func TestConsoleWarnsOfFrozenSequences(t *testing.T) {
 // serveExcept serves the fake, except for the given path, which always gets the same response.
 func serveExcept(t *testing.T, pattern string, status int, body string) string {
 	mux := http.NewServeMux()
-	mux.Handle("/", New(Config{Authority: &fake{leader: "n2"}, Cluster: cluster}))
+	mux.Handle("/", httpapi.New(httpapi.Config{Authority: new(fake), Cluster: cluster}))
 	mux.HandleFunc("/v1/tokens/7", func(w http.ResponseWriter, _ *http.Request) {
 		io.WriteString(w, `{"token":7,"state":"current","holder":"h"}`) // as in the fake's history
 	})
@@ -157,4 +156,36 @@ func TestConsoleDoesNotTakeAGatewaysErrorForAFreeResource(t *testing.T) {
 	b.open(serveExcept(t, "/v1/leases/", 404, "no such route") + "/#resource=a")
 	b.see("#lease", "HTTP 404, not from a node")
 	b.miss("#lease", "not held")
+}
+
+func TestConsoleShowsDataAndErrorsAsText(t *testing.T) {
+	t.Parallel()
+	b := newBrowser(t)
+	hostile := grant(6000, "<script>alert(1)</script>")
+	hostile.Holder = "<img src=x onerror=alert(2)>: \u2028." // JavaScript treats U+2028 as a line ending
+	f := &fake{events: []lease.Event{hostile}}
+	b.open(f.serve(t) + "/#token=7&resource=a%E2%80%AEb&prefix=%3C") // as linked by older versions
+	b.see("#health", "n1 has no leader")
+	b.see("#grant", "revoked by ops")
+	b.see("#lease", `a\u202eb`)
+	b.see("#queue", "1 waiting")
+	b.click("[data-tab=events]")
+	b.see("#events", hostile.Resource+" <img src=x onerror=alert(2)>: .")
+
+	f.failure.Store(&lease.Error{Code: lease.CodeNoLeader, Detail: "election in progress"})
+	b.click("[data-tab=leases]")
+	b.see("#leases", "election in progress")
+
+	// A search continues through empty pages.
+	node := httpapi.New(httpapi.Config{Authority: f, Cluster: cluster})
+	sparse := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if after := r.FormValue("after"); r.URL.Path == "/v1/inspect/leases" && len(after) < 3 {
+			fmt.Fprintf(w, `{"leases":[],"next":"%s0"}`, after)
+			return
+		}
+		node.ServeHTTP(w, r)
+	}))
+	defer sparse.Close()
+	b.open(sparse.URL + "/#holder=h")
+	b.see("#leases", "a/1 h 7")
 }

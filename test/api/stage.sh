@@ -1,0 +1,3 @@
+# shellcheck shell=bash disable=SC2154,SC2164 # scripts/test-stages sources this file
+
+go_test test ./api/...
