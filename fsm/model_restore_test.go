@@ -14,7 +14,7 @@ import (
 // memory and on snapshots. It checks what must hold regardless: a replica that restarts from a snapshot after every
 // entry stays equal, and no token or sequence value is issued twice.
 func TestModelWithBudgetsAndRestores(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	checkRandomly(t, func(t *rapid.T) {
 		s, last := &stream{pools: rapid.Bool().Draw(t, "pools")}, drawnEntry{term: 1}
 		running, restarted := New(), New()
 		var backups [][]byte

@@ -1256,7 +1256,7 @@ func (s *stream) entry(t *rapid.T, last drawnEntry) drawnEntry {
 // Replicas that apply a random log give the model's results and events, and keep invariants I1 to I4 and I8 at every
 // step. They stay byte-equal, even if one starts from a snapshot. No waiter is skipped, granted twice or lost.
 func TestModelAgreesWithEveryReplica(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	checkRandomly(t, func(t *rapid.T) {
 		s := &stream{floor: rapid.SampledFrom([]int64{0, 1 << 40, int64(lease.MaxToken) - 3}).Draw(t, "floor")}
 		s.pools = rapid.Bool().Draw(t, "pools")
 		a, b, m := New(), New(), newModel()

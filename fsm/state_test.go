@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"pgregory.net/rapid"
+
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
@@ -24,6 +26,11 @@ func TestMain(m *testing.M) {
 		_ = checks.Value.Set("25") // a number
 	}
 	os.Exit(m.Run())
+}
+
+func checkRandomly(t *testing.T, property func(*rapid.T)) {
+	testkit.Partial(t)
+	rapid.Check(t, property)
 }
 
 // testLog applies entries to a state in order.

@@ -229,7 +229,7 @@ func TestEstimatedSizeIsCloseToTheHeap(t *testing.T) {
 // Each name's values rise through any mix of deletion, explicit starts, restores and recoveries, also when the
 // table of sequences is too small for a backup.
 func TestDeletedSequenceNeverRepeatsAValue(t *testing.T) {
-	rapid.Check(t, func(r *rapid.T) {
+	checkRandomly(t, func(r *rapid.T) {
 		fresh := func() *testLog {
 			l := newTenantLog(t)
 			l.limits.sequences = 2

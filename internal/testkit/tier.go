@@ -30,7 +30,7 @@ func ByTier[T any](t testing.TB, quick, ci, slowest T) T {
 	switch {
 	case testing.Short():
 		if !reflect.DeepEqual(quick, ci) {
-			partial(t)
+			Partial(t)
 		}
 		return quick
 	case Slow:
@@ -39,5 +39,5 @@ func ByTier[T any](t testing.TB, quick, ci, slowest T) T {
 	return ci
 }
 
-// partial records that a quick test has left out a part that CI runs. CI repeats no other quick test that has passed.
-func partial(t testing.TB) { t.Attr("tier", "partial") }
+// Partial records that a quick test leaves out a part that CI runs. CI repeats no other quick test that has passed.
+func Partial(t testing.TB) { t.Attr("tier", "partial") }

@@ -1,10 +1,12 @@
 # shellcheck shell=bash disable=SC2154,SC2164 # scripts/test-stages sources this file
 
-# The race detector makes the tests of package cluster five times as costly, so CI gives it only the quick ones.
-go_test . ./cluster
+beyond_quick ./cluster
 go_test . "${race[@]}" ./cluster/internal/...
+
+# The race detector makes the tests of package cluster five times as costly. So it gets them in CI's size, and in CI only
+# a sample of the quick ones.
 if $ci; then
-  go test -short -count=1 "${race[@]}" ./cluster
+  go test -short -count=1 "${race[@]}" ./cluster -run "$(grep -ohP '^func \KTest\w+' cluster/*_test.go | one_in 3 | only)"
 else
-  go_test . "${race[@]}" ./cluster
+  go_test . "${race[@]}" -tags '' ./cluster
 fi

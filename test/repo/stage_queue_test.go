@@ -4,6 +4,7 @@ package repo
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -115,5 +116,43 @@ func TestSlow(*testing.T) { time.Sleep(20 * time.Millisecond) }
 	want := regexp.MustCompile(`(already passed in .: go test ./slow\n){2}(?s:.*)== slowest tests\nslow TestSlow \d`)
 	if err != nil || !want.MatchString(printed) {
 		t.Errorf("test-all --continue repo returned %v, want output that matches %s:\n%s", err, want, printed)
+	}
+}
+
+// This runs the real go test, with this checkout's test kit.
+func TestCIRunsEachTestOnceInEachSize(t *testing.T) {
+	s := newStagesSandbox(t)
+	s.write("README.md", "go test -short ./...\n")
+	for _, name := range []string{".ci/run", "internal/testkit/tier.go", "internal/testkit/tier_ci.go"} {
+		s.write(name, testkit.Read(t, name))
+	}
+	s.write("go.mod", "module sandbox\n\ngo 1.27\n")
+	s.write("plain/plain_test.go", "package plain\n\nimport \"testing\"\n\nfunc TestPlain(*testing.T) {}\n")
+	out := s.replaceStages(`[ "$stage" != unit ] || beyond_quick ./plain ./tiers`, "")
+	s.write("tiers/tiers_test.go", `package tiers
+
+import (
+	"fmt"
+	"os"
+	"testing"
+
+	"sandbox/internal/testkit"
+)
+
+func ran(t *testing.T, size int) {
+	log, _ := os.OpenFile("`+out+`/ran", os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+	fmt.Fprintf(log, "%s:%d\n", t.Name(), size)
+}
+
+func TestQuick(t *testing.T)    { ran(t, testkit.ByTier(t, 1, 1, 9)) }
+func TestScaled(t *testing.T)   { ran(t, testkit.ByTier(t, 1, 2, 9)) }
+func TestLonger(t *testing.T)   { testkit.SkipIfShort(t, "slow"); ran(t, 1) }
+func TestNested(t *testing.T)   { t.Run("inner", TestLonger) }
+`)
+	ci := exec.CommandContext(t.Context(), "bash", s.dir+"/.ci/run")
+	ci.Env = s.environment()
+	testkit.Run(t, ci)
+	if got, want := strings.Join(words(t, out+"/ran"), " "), "TestQuick:1 TestScaled:1 TestScaled:2 TestLonger:1 TestNested/inner:1"; got != want {
+		t.Errorf(".ci/run ran %q, want %q", got, want)
 	}
 }

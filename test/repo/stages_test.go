@@ -47,9 +47,13 @@ func (s stagesSandbox) git(args string) {
 	testkit.Run(s.t, exec.Command("sh", "-c", `git -C "$0" -c user.name=test -c user.email=test@example.com `+args, s.dir))
 }
 
+func (s stagesSandbox) environment() []string {
+	return append(os.Environ(), "PATH="+s.dir+"/bin:"+os.Getenv("PATH"), "QUICK_EVENTS=")
+}
+
 func (s stagesSandbox) testAll(args string) (string, error) {
 	cmd := exec.CommandContext(s.t.Context(), "bash", append([]string{s.dir + "/scripts/test-all"}, strings.Fields(args)...)...)
-	cmd.Env = append(os.Environ(), "PATH="+s.dir+"/bin:"+os.Getenv("PATH"))
+	cmd.Env = s.environment()
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
