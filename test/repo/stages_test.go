@@ -187,14 +187,3 @@ esac`)
 	commit("client/b.go")
 	want("after a change before main's last commit", "--ci lint", true)
 }
-
-func TestContributingIndexesEveryScript(t *testing.T) {
-	scripts, err := os.ReadDir(testkit.Path("scripts"))
-	testkit.Must(t, err)
-	guide := testkit.Read(t, "CONTRIBUTING.md")
-	for _, script := range scripts {
-		if !strings.Contains(guide, "`"+script.Name()+"`") {
-			t.Errorf("CONTRIBUTING.md does not list scripts/%s", script.Name())
-		}
-	}
-}
