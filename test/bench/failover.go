@@ -27,8 +27,8 @@ interleaved turns on new clusters.
 
 `
 
-// outages holds each contender's gaps in grants, in milliseconds.
-type outages map[*contender][]float64
+// outages holds each contender's gaps in grants, in milliseconds, for each of its turns.
+type outages map[*contender][][]float64
 
 // fault is a way to lose a leader.
 type fault struct {
@@ -48,7 +48,7 @@ func (b *benchmark) failover(ctx context.Context) error {
 	for _, c := range contenders {
 		t[0] = append(t[0], c.name)
 	}
-	t[0] = append(t[0], "Times shorter than "+reference)
+	t[0] = append(t[0], "Times shorter than "+reference+" (range)")
 	for _, size := range b.Nodes {
 		for _, f := range []fault{{"", (*system.Node).Kill, b.Kills}, {", frozen", (*system.Node).Freeze, b.Freezes}} {
 			if f.count == 0 {
@@ -56,14 +56,15 @@ func (b *benchmark) failover(ctx context.Context) error {
 			}
 			label := fmt.Sprint(size, " nodes", f.label)
 			gaps := outages{}
-			err := b.rotate(contenders, func(c *contender) error {
-				more, err := b.measureOutages(ctx, c.service, size, f)
-				log.Printf("%s, %s: failover in %.0f ms", c.name, label, more)
-				gaps[c] = append(gaps[c], more...)
-				return err
-			})
-			if err != nil {
-				return err
+			for repeat := range b.Repeats {
+				for _, c := range inTurn(contenders, repeat) {
+					turn, err := b.measureOutages(ctx, c.service, size, f)
+					log.Printf("%s, %s: failover in %.0f ms", c.name, label, turn)
+					if err != nil {
+						return fmt.Errorf("%s: %w", c.name, err)
+					}
+					gaps[c] = append(gaps[c], turn)
+				}
 			}
 			t.Add(label+", median", gaps.row(contenders, median)...)
 			t.Add(label+", worst", gaps.row(contenders, slices.Max)...)
@@ -83,23 +84,29 @@ func (b *benchmark) failoverContenders() (contenders []*contender, reference str
 	return b.choose(systems)
 }
 
-// row returns each contender's figure, followed by the best reference's divided by Highwater's.
+// row returns each contender's figure, followed by the best reference's divided by Highwater's, and that ratio's range
+// over the turns.
 func (o outages) row(contenders []*contender, figure func([]float64) float64) (cells []string) {
-	var ours float64
-	var references []float64
+	overall := func(c *contender) float64 { return figure(slices.Concat(o[c]...)) }
+	byTurn := func(c *contender) (figures []float64) {
+		for _, turn := range o[c] {
+			figures = append(figures, figure(turn))
+		}
+		return figures
+	}
+	var ours, best *contender
 	for _, c := range contenders {
-		value := figure(o[c])
-		cells = append(cells, whole(value))
-		if c.reference {
-			references = append(references, value)
+		cells = append(cells, rounded(overall(c)))
+		if c.reference && (best == nil || overall(c) < overall(best)) {
+			best = c
 		} else if c.name == "Highwater" {
-			ours = value
+			ours = c
 		}
 	}
-	if len(references) == 0 {
+	if ours == nil || best == nil {
 		return append(cells, absent)
 	}
-	return append(cells, ratio(slices.Min(references), ours))
+	return append(cells, withRange(overall(best)/overall(ours), pairwise(byTurn(best), byTurn(ours))))
 }
 
 // measureOutages returns the outages of a new cluster, in milliseconds.

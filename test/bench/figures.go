@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strconv"
 
 	"github.com/dustin/go-humanize"
 
@@ -94,6 +95,28 @@ func median(values []float64) float64 {
 }
 
 func whole(value float64) string { return humanize.Comma(int64(math.Round(value))) }
+
+// rounded has two significant digits, because runs vary by more than the third.
+func rounded(value float64) string {
+	value, _ = strconv.ParseFloat(strconv.FormatFloat(value, 'g', 2, 64), 64) // a formatted number always parses
+	if value > 0 && value < 10 {
+		return fmt.Sprintf("%#.2g", value)
+	}
+	return whole(value)
+}
+
+// pairwise divides each value by the reference of the same repeat, which was measured at nearly the same time.
+func pairwise(values, references []float64) (ratios []float64) {
+	for i := range min(len(values), len(references)) {
+		ratios = append(ratios, values[i]/references[i])
+	}
+	return ratios
+}
+
+// withRange formats a ratio, and the least and the greatest of those of the single repeats.
+func withRange(overall float64, each []float64) string {
+	return fmt.Sprintf("%.2f (%.2f–%.2f)", overall, slices.Min(each), slices.Max(each))
+}
 
 func ratio(value, reference float64) string {
 	if reference == 0 {

@@ -19,15 +19,20 @@ type grid struct {
 
 // print writes every table, starting with the rates under title. The reference is what ratios are relative to.
 func (g grid) print(title, reference string) {
-	fmt.Println(g.table(title, func(s series) string { return whole(median(s.of(rate))) }))
+	fmt.Println(g.table(title, func(s series) string { return rounded(median(s.of(rate))) }))
 	g.printDetails(reference)
+	fmt.Println(g.table("CPU time in µs: busiest node (clients)", func(s series) string {
+		text := rounded(median(s.of(busiestCPU)))
+		if clients := median(s.of(clientCPU)); clients > 0 {
+			text += " (" + rounded(clients) + ")"
+		}
+		return text
+	}))
 	for _, t := range []struct {
 		title  string
 		figure func(measurement) float64
 	}{
 		{"All nodes' CPU per operation, µs", cpu},
-		{"Busiest node's CPU per operation, µs", busiestCPU},
-		{"Clients' CPU per operation, µs", clientCPU},
 		{"Largest node's RSS, MiB", rss},
 	} {
 		fmt.Println(g.table(t.title, func(s series) string {
@@ -37,7 +42,7 @@ func (g grid) print(title, reference string) {
 			return absent
 		}))
 	}
-	g.printElections()
+	g.printDisturbances()
 }
 
 // printDetails writes the ratios, the spread of the rates, and the latencies.
@@ -48,17 +53,23 @@ func (g grid) printDetails(reference string) {
 	fmt.Println(g.table("Slowest / fastest run, operations/s", func(s series) string {
 		return whole(slices.Min(s.of(rate))) + " / " + whole(slices.Max(s.of(rate)))
 	}))
-	fmt.Println(g.table("Latency p50 / p99, ms", func(s series) string {
-		return fmt.Sprintf("%.1f / %.1f", median(s.of(p50)), median(s.of(p99)))
+	fmt.Println(g.table("Latency in ms, median / 99th percentile", func(s series) string {
+		return rounded(median(s.of(p50))) + " / " + rounded(median(s.of(p99)))
 	}))
 }
 
-func (g grid) printElections() {
-	var elections []string
+func (g grid) printDisturbances() {
+	var elections, waiting []string
 	for _, c := range g.contenders {
 		elections = append(elections, fmt.Sprintf("%d (%s)", c.elections, c.name))
+		if c.waited > 0 {
+			waiting = append(waiting, fmt.Sprintf("%.1f%% (%s)", 100*c.waitingCPU/c.waited.Seconds(), c.name))
+		}
 	}
-	fmt.Printf("Elections under load: %s.\n\n", strings.Join(elections, ", "))
+	fmt.Printf("Elections: %s.\n\n", strings.Join(elections, ", "))
+	if len(waiting) > 0 {
+		fmt.Printf("Share of a core that each cluster used during the others' runs: %s.\n\n", strings.Join(waiting, ", "))
+	}
 }
 
 func (g grid) table(title string, figure func(series) string) (t table.Table) {
@@ -78,17 +89,20 @@ func (g grid) each(format func(*contender) string) (cells []string) {
 
 func (g grid) ratios(reference string) (t table.Table) {
 	others := grid{g.rows, slices.DeleteFunc(slices.Clone(g.contenders), isReference)}
-	t.Add("Ratio to "+reference, others.each(func(c *contender) string { return c.name })...)
-	add := func(label, rowID string, referenceRate float64) {
-		figure := func(s series) string { return ratio(median(s.of(rate)), referenceRate) }
-		if referenceRate > 0 {
+	t.Add("Ratio to "+reference+", median (range)", others.each(func(c *contender) string { return c.name })...)
+	add := func(label, rowID string, referenceRates []float64) {
+		figure := func(s series) string {
+			each := pairwise(s.of(rate), referenceRates)
+			return withRange(median(each), each)
+		}
+		if len(referenceRates) > 0 {
 			t.Add(label, others.each(func(c *contender) string { return c.cell(rowID).format(figure) })...)
 		}
 	}
 	for _, r := range g.rows {
-		add(r.label, r.id, g.referenceRate(r.id))
+		add(r.label, r.id, g.referenceRates(r.id))
 		if r.sharing != "" {
-			add(r.label+", against a client per worker", r.id, g.referenceRate(r.sharing))
+			add(r.label+", against a client per worker", r.id, g.referenceRates(r.sharing))
 		}
 	}
 	return t
@@ -96,16 +110,18 @@ func (g grid) ratios(reference string) (t table.Table) {
 
 func isReference(c *contender) bool { return c.reference }
 
-// referenceRate returns the best reference's rate, or 0 if one failed: it might have been the best.
-func (g grid) referenceRate(rowID string) (best float64) {
+// referenceRates returns the best reference's rate in each repeat, or nil if one failed: it might have been the best.
+func (g grid) referenceRates(rowID string) (best []float64) {
 	for _, c := range g.contenders {
 		if !c.reference {
 			continue
 		}
 		if c.cell(rowID).err != nil {
-			return 0
+			return nil
 		}
-		best = max(best, median(c.cell(rowID).best().of(rate)))
+		if rates := c.cell(rowID).best().of(rate); median(rates) > median(best) {
+			best = rates
+		}
 	}
 	return best
 }

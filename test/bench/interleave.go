@@ -20,7 +20,7 @@ type contender struct {
 	// reference marks those that the others' ratios are relative to.
 	reference bool
 	nodes     int // default 3
-	// jvm marks a service that is slow to warm up, so that its cluster is kept between turns.
+	// jvm marks a service that is slow to warm up.
 	jvm bool
 	// roams marks a client that chooses its node, and so is given all of them.
 	roams bool
@@ -30,22 +30,32 @@ type contender struct {
 	streams bool
 	workers map[string]system.Worker // by language
 
-	cluster   *system.Cluster
-	cells     map[string]*cell // by row ID
-	elections int
+	cluster    *system.Cluster
+	cells      map[string]*cell // by row ID
+	elections  int
+	waitingCPU float64 // the seconds that its cluster used during the others' runs
+	waited     time.Duration
 }
 
 // jvmWarmUp is how many times --warm-up a JVM gets.
 const jvmWarmUp = 30
 
-// rotate gives each contender a turn per repeat, in rotating order, so that a drift in the machine's speed affects
+// inTurn returns the contenders in the order of one round. It rotates, so that a drift in the machine's speed affects
 // all alike.
-func (b *benchmark) rotate(contenders []*contender, turn func(*contender) error) error {
-	for repeat := range b.Repeats {
-		for i := range contenders {
-			c := contenders[(repeat+i)%len(contenders)]
-			if err := turn(c); err != nil {
-				return fmt.Errorf("%s: %w", c.name, err)
+func inTurn(contenders []*contender, round int) []*contender {
+	first := round % max(len(contenders), 1)
+	return slices.Concat(contenders[first:], contenders[:first])
+}
+
+// alternate calls run for each contender on one row before it goes on to the next. So the runs behind a ratio are only
+// seconds apart.
+func (g grid) alternate(repeats int, run func(*contender, row) error) error {
+	for repeat := range repeats {
+		for i, r := range g.rows {
+			for _, c := range inTurn(g.contenders, repeat+i) {
+				if err := run(c, r); err != nil {
+					return fmt.Errorf("%s: %w", c.name, err)
+				}
 			}
 		}
 	}
@@ -56,39 +66,57 @@ func (b *benchmark) rotate(contenders []*contender, turn func(*contender) error)
 func (b *benchmark) interleave(ctx context.Context, g grid) error {
 	for _, c := range g.contenders {
 		defer c.stop()
+		if err := b.start(ctx, c, g.rows); err != nil {
+			return errors.Join(g.failures(), fmt.Errorf("%s: %w", c.name, err))
+		}
 	}
-	if err := b.rotate(g.contenders, func(c *contender) error { return b.takeTurn(ctx, c, g.rows) }); err != nil {
+	if err := g.alternate(b.Repeats, func(c *contender, r row) error { return b.takeTurn(ctx, g, c, r) }); err != nil {
 		return errors.Join(g.failures(), err)
 	}
 	return nil
 }
 
-// takeTurn measures each row once. It then stops the cluster, whose heartbeats would take CPU from the next one.
-func (b *benchmark) takeTurn(ctx context.Context, c *contender, rows []row) (err error) {
+func (b *benchmark) start(ctx context.Context, c *contender, rows []row) (err error) {
+	if c.cluster, err = system.Start(ctx, c.service, cmp.Or(c.nodes, 3), b.work); err != nil {
+		return err
+	}
 	warmUp := b.WarmUp
-	if c.cluster == nil {
-		if c.cluster, err = system.Start(ctx, c.service, cmp.Or(c.nodes, 3), b.work); err != nil {
-			return err
-		}
-		if c.jvm {
-			warmUp *= jvmWarmUp
-		}
+	if c.jvm {
+		warmUp *= jvmWarmUp
 	}
 	log.Print("warming up ", c.name)
 	c.warm(ctx, rows, warmUp)
-	for _, r := range rows {
-		if !c.streams && slices.ContainsFunc(rows, func(plain row) bool { return plain.id == r.streaming }) {
-			c.cells[r.id] = c.cell(r.streaming) // the same requests, so the same runs
-			continue
-		}
-		c.record(ctx, r, b.Duration)
+	return ctx.Err()
+}
+
+// takeTurn measures a row once, while the other clusters wait.
+func (b *benchmark) takeTurn(ctx context.Context, g grid, c *contender, r row) error {
+	if !c.streams && slices.ContainsFunc(g.rows, func(plain row) bool { return plain.id == r.streaming }) {
+		c.cells[r.id] = c.cell(r.streaming) // the same requests, so the same runs
+		return nil
 	}
+	for _, other := range g.contenders {
+		if other != c {
+			defer other.wait()()
+		}
+	}
+	c.record(ctx, r, b.Duration)
 	elections, err := c.cluster.Elections(ctx)
 	c.elections += elections
-	if !c.jvm {
-		c.stop()
-	}
 	return err
+}
+
+// wait counts the cluster's CPU time until end is called. Its heartbeats take that from the cluster that is measured.
+func (c *contender) wait() (end func()) {
+	began := time.Now()
+	before, _ := c.cluster.Usage() // a node that has exited fails its own turn
+	return func() {
+		after, _ := c.cluster.Usage()
+		for i := range min(len(before.CPU), len(after.CPU)) {
+			c.waitingCPU += after.CPU[i] - before.CPU[i]
+		}
+		c.waited += time.Since(began)
+	}
 }
 
 func (c *contender) stop() {

@@ -2,13 +2,13 @@ package main
 
 import (
 	"bufio"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"runtime"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -65,10 +65,10 @@ func expectRows(t *testing.T, args string, rows ...string) string {
 
 func TestSectionsReportFigures(t *testing.T) {
 	expectRows(t, "costs --rows cycle-16", "| acquire + release, 16 clients | # | # | # | # | # |", "% of the CPU time.")
-	expectRows(t, "memory --churn 100 --leases 1500 --load-time 50ms",
-		"| RSS, churn, MiB | # | # |", "| Restart to ready, 1,500 leases, ms | # | # |")
+	expectRows(t, "memory --churn 100 --leases 1500 --load-time 50ms --systems baseline",
+		"| RSS after 100 leases have ended, MiB | # | # |", "| Restart to ready with 1,500 leases, ms | # | # |")
 	expectRows(t, "failover --kills 1 --freezes 1 --nodes 5 --systems highwater,baseline",
-		"| Highwater | Baseline | Times shorter than the baseline |", "| 5 nodes, median | # | # |",
+		"| Highwater | Baseline | Times shorter than the baseline (range) |", "| 5 nodes, median | # | # |",
 		"| 5 nodes, frozen, median | # | # |")
 	expectRows(t, "latency --long-round-trips 20ms --freezes 1", "| 20 | # | # | # | ", " | # (#) | ")
 }
@@ -77,8 +77,10 @@ func TestEverySystemIsMeasuredAndCharted(t *testing.T) {
 	output := expectRows(t, "throughput failover --kills 1 --freezes 0 --nodes 3 "+
 		"--rows cycle-16,handover-64,renew-64,renew-stream-64,shared-sequence-256",
 		"| Operations/s | Highwater, Go client | Highwater, minimal client | etcd | ZooKeeper |",
-		"| Failover, ms | Highwater | etcd | ZooKeeper | Times shorter than the best peer |",
+		"| Failover, ms | Highwater | etcd | ZooKeeper | Times shorter than the best peer (range) |",
 		"| 3 nodes, worst | # | # | # |",
+		"| Ratio to the best peer, median (range) | Highwater, Go client | Highwater, minimal client |",
+		"% (ZooKeeper).",
 		"| acquire + release, 16 clients | # | # | # | # |",
 		"| contended handover, 64 waiters | # | # | # | # |",
 		"| renew, 64 clients | # | # | # | – |",
@@ -97,21 +99,27 @@ func TestSplitCoresAndALoadBalancerAreMeasured(t *testing.T) {
 	const row = "| acquire + release, 64 clients | # | # |"
 	output := expectRows(t, "throughput --split-cores --systems go-client,go-balanced --rows cycle-64 --duration 2s",
 		"| Cores | nodes on ", "| Operations/s | Highwater, Go client | Highwater, Go client through HAProxy |\n|---|--:|--:|\n"+row)
-	figure := func(title string, column int) float64 {
+	figures := func(title string, column int) (first, inParentheses float64) {
 		results, err := table.Find(output, title)
 		testkit.Must(t, err)
-		value, err := strconv.ParseFloat(strings.ReplaceAll(results[1][column], ",", ""), 64)
-		testkit.Must(t, err)
-		return value
+		if n, err := fmt.Sscanf(strings.ReplaceAll(results[1][column], ",", ""), "%g (%g)", &first, &inParentheses); n == 0 {
+			t.Fatalf("%s: %v", title, err)
+		}
+		return first, inParentheses
 	}
-	const all, busiest = "All nodes' CPU per operation, µs", "Busiest node's CPU per operation, µs"
-	for _, title := range []string{all, "Clients' CPU per operation, µs"} {
-		used, most := figure(title, 1)*figure(rateTitle, 1)/1e6, float64((runtime.NumCPU()+1)/2)
-		if used > most*1.05 {
-			t.Errorf("%s amounts to %.2f cores, want at most %v", title, used, most)
+	const all, busiest = "All nodes' CPU per operation, µs", "CPU time in µs: busiest node (clients)"
+	rate, _ := figures(rateTitle, 1)
+	nodes, _ := figures(all, 1)
+	leader, clients := figures(busiest, 1)
+	for side, each := range map[string]float64{"nodes": nodes, "clients": clients} {
+		const margin = 1.15 // both factors are rounded
+		if used, most := each*rate/1e6, float64((runtime.NumCPU()+1)/2); used == 0 || used > most*margin {
+			t.Errorf("the %s use %.2f cores, want at most %v", side, used, most)
 		}
 	}
-	if direct, balanced := figure(busiest, 1)/figure(all, 1), figure(busiest, 2)/figure(all, 2); balanced >= direct {
+	balancedNodes, _ := figures(all, 2)
+	balancedLeader, _ := figures(busiest, 2)
+	if direct, balanced := leader/nodes, balancedLeader/balancedNodes; balanced >= direct {
 		t.Errorf("the busiest node does %.2f of the work behind the balancer, want less than %.2f without", balanced, direct)
 	}
 }

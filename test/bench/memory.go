@@ -15,7 +15,7 @@ import (
 const memoryMethod = `## Memory and restart
 
 RSS is that of the largest of three nodes while 64 minimal clients acquire and release: at the end, and at its peak.
-Churn is %s such leases. A second cluster is filled through /v1/batch and loaded for %v at each size.
+The first cluster sees %s such leases. A second one is filled through /v1/batch and loaded for %v at each size.
 Restart is the median of %d, from starting a killed follower until it is ready and has every lease.
 
 `
@@ -23,30 +23,39 @@ Restart is the median of %d, from starting a killed follower until it is ready a
 // footprint measures the memory and restart time of one binary.
 type footprint struct {
 	*benchmark
-	service *system.Highwater
-	labels  []string
-	values  []float64
+	service   *system.Highwater
+	labels    []string
+	values    []float64
+	elections int
 }
 
 func (b *benchmark) memory(ctx context.Context) error {
 	fmt.Printf(memoryMethod, whole(float64(b.Churn)), b.LoadTime, b.Repeats)
-	current := &footprint{benchmark: b, service: &system.Highwater{Binary: b.Highwater}}
-	baseline := &footprint{benchmark: b, service: &system.Highwater{Binary: b.Baseline}}
-	for _, step := range []func(context.Context) error{current.churn, baseline.churn, current.fill, baseline.fill} {
-		if err := step(ctx); err != nil {
-			return err
+	t := table.Table{{"One node", "Highwater"}}
+	all := []*footprint{{benchmark: b, service: &system.Highwater{Binary: b.Highwater}}}
+	if b.compares("baseline") {
+		t[0] = append(t[0], "Baseline", "Ratio")
+		all = append(all, &footprint{benchmark: b, service: &system.Highwater{Binary: b.Baseline}})
+	}
+	for _, step := range []func(*footprint, context.Context) error{(*footprint).churn, (*footprint).fill} {
+		for _, f := range all {
+			if err := step(f, ctx); err != nil {
+				return err
+			}
 		}
 	}
-	t := table.Table{{"One node", "Highwater", "Baseline", "Ratio"}}
+	current, elections := all[0], fmt.Sprint(all[0].elections)
 	for i, label := range current.labels {
-		t.Add(label, versus(current.values[i], baseline.values[i])...)
+		t.Add(label, rounded(current.values[i]))
 	}
-	fmt.Println(t)
+	for _, baseline := range all[1:] {
+		for i, value := range baseline.values {
+			t[i+1] = append(t[i+1], rounded(value), ratio(current.values[i], value))
+		}
+		elections += fmt.Sprintf(", and %d with the baseline", baseline.elections)
+	}
+	fmt.Printf("%v\nElections: %s.\n\n", t, elections)
 	return nil
-}
-
-func versus(current, baseline float64) []string {
-	return []string{whole(current), whole(baseline), ratio(current, baseline)}
 }
 
 func (f *footprint) add(label string, value float64) {
@@ -60,10 +69,10 @@ func (f *footprint) churn(ctx context.Context) error {
 		return err
 	}
 	defer cluster.Close()
-	if err := f.measureRSS(ctx, cluster, "churn", f.Churn); err != nil {
+	if err := f.measureRSS(ctx, cluster, "after "+whole(float64(f.Churn))+" leases have ended", f.Churn); err != nil {
 		return err
 	}
-	return f.countElections(ctx, cluster, "Elections during churn")
+	return f.countElections(ctx, cluster)
 }
 
 func (f *footprint) fill(ctx context.Context) error {
@@ -82,11 +91,11 @@ func (f *footprint) fill(ctx context.Context) error {
 			return err
 		}
 		filled = leases
-		if err := f.measureRSS(ctx, cluster, whole(float64(leases))+" leases", 0); err != nil {
+		if err := f.measureRSS(ctx, cluster, "with "+whole(float64(leases))+" leases", 0); err != nil {
 			return err
 		}
 	}
-	if err := f.countElections(ctx, cluster, "Elections during filling and load"); err != nil {
+	if err := f.countElections(ctx, cluster); err != nil {
 		return err
 	}
 	return f.measureRestart(ctx, cluster, filled)
@@ -100,6 +109,7 @@ func (f *footprint) measureRSS(ctx context.Context, cluster *system.Cluster, lab
 	}
 	var usage system.Usage
 	var peak float64
+	filled := cycles == 0
 	for began := time.Now(); err == nil && !run.Failed() && (cycles > 0 || time.Since(began) < f.LoadTime); {
 		cycles -= run.Measure(100 * time.Millisecond).Operations
 		usage, err = cluster.Usage()
@@ -108,16 +118,16 @@ func (f *footprint) measureRSS(ctx context.Context, cluster *system.Cluster, lab
 	if err := cmp.Or(run.Stop(), err); err != nil {
 		return fmt.Errorf("%s: %s: %w", f.service.Binary, label, err)
 	}
-	f.add("RSS, "+label+", MiB", usage.RSS)
-	f.add("Peak RSS, "+label+", MiB", peak)
+	f.add("RSS "+label+", MiB", usage.RSS)
+	if filled {
+		f.add("Peak RSS "+label+", MiB", peak)
+	}
 	return nil
 }
 
-func (f *footprint) countElections(ctx context.Context, cluster *system.Cluster, label string) error {
+func (f *footprint) countElections(ctx context.Context, cluster *system.Cluster) error {
 	elections, err := cluster.Elections(ctx)
-	if err == nil {
-		f.add(label, float64(elections))
-	}
+	f.elections += elections
 	return err
 }
 
@@ -139,6 +149,6 @@ func (f *footprint) measureRestart(ctx context.Context, cluster *system.Cluster,
 		}
 		times = append(times, time.Since(began).Seconds()*1000)
 	}
-	f.add("Restart to ready, "+whole(float64(leases))+" leases, ms", median(times))
+	f.add("Restart to ready with "+whole(float64(leases))+" leases, ms", median(times))
 	return nil
 }

@@ -83,7 +83,7 @@ func (o *options) uses(language string) bool {
 
 // compares reports whether a section that runs will measure the system.
 func (o *options) compares(system string) bool {
-	offered := o.runs("throughput") || o.runs("failover") ||
+	offered := o.runs("throughput") || o.runs("failover") || o.runs("memory") && system == "baseline" ||
 		(o.runs("clients") || o.runs("java")) && system == "zookeeper" ||
 		o.runs("overload") && slices.Contains(o.Inputs, "backlog") && system != "baseline"
 	return offered && slices.Contains(o.Systems, system)

@@ -30,7 +30,7 @@ func (b *benchmark) preparePrograms(ctx context.Context, setup *table.Table) err
 		{"Java clients", b.uses("java"), b.buildJava},
 		{"etcd", b.compares("etcd"), b.buildEtcd},
 		{"Highwater", true, b.buildHighwater},
-		{"Baseline", b.compares("baseline") || b.runs("memory"), b.buildBaseline},
+		{"Baseline", b.compares("baseline"), b.buildBaseline},
 	} {
 		if !program.needed {
 			continue

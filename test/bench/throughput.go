@@ -11,7 +11,8 @@ const throughputMethod = `## Throughput
 
 Three nodes each, on loopback with fsync on. Medians of %d interleaved runs of %v.
 
-- The systems take turns, each on a new, warmed-up cluster. Only ZooKeeper keeps running, so that its JVM stays warm.
+- All clusters are warmed up first, and keep running. They take turns on each row, in rotating order.
+- A ratio divides the runs of the same turn, so its range shows how far the machine's drift leaves it in doubt.
 - Clients connect to one node each, round robin from the leader. The Go client knows all nodes, and finds the leader.
 - A peer's shared client is measured on the leader, on a follower and (etcd) on all nodes; the best counts.
 - etcd does not replicate renewals, and ZooKeeper has no such request. Only etcd can renew on a stream.
