@@ -147,15 +147,20 @@ func BenchmarkProxyCPU(b *testing.B) {
 	s.write(b, "proxy-secret", []byte("unused"))
 	released := testbin.ReleasedAt(b, testbin.Latest())
 	tools := map[string]string{
-		"rclone": rclone + "copy out store:exports/daily",
-		"mc":     viaProxy + "mc cp --quiet --recursive out/ job/exports/daily/", // with aws-chunked
+		"rclone":     rclone + "copy out store:exports/daily",
+		"rclone-tls": withTLS(rclone) + "copy out store:exports/daily",
+		"mc":         viaProxy + "mc cp --quiet --recursive out/ job/exports/daily/", // with aws-chunked
 	}
 	for _, tool := range slices.Sorted(maps.Keys(tools)) {
 		for _, load := range loads[1:] {
 			b.Run(tool+"/"+load.name, func(b *testing.B) {
+				var flags string
+				if tool == "rclone-tls" {
+					flags = tlsFlags
+				}
 				proxies := []*testkit.Process{
-					s.startProxy(b, "", authority, ""),
-					s.startProxy(b, "", authority, "", ":8080", ":8081", "highwater fence proxy", "exec "+released+" fence proxy"),
+					s.startProxy(b, flags, authority, ""),
+					s.startProxy(b, flags, authority, "", ":8080", ":8081", "highwater fence proxy", "exec "+released+" fence proxy"),
 				}
 				files := s.generate(b, "out", load.sizes())
 				ports := []string{":8080", ":8081"}
