@@ -29,14 +29,16 @@ type client struct {
 	proxy     *proxy // nil for a direct connection
 	run       string // keeps each run's objects apart
 	user      string // in the URL of an HTTP proxy
+	crowd     int    // multiplies the number of clients, or of requests
 	transport *http.Transport
 }
 
 // hold runs a conversation, through p unless that is nil, and returns its transcript.
-func hold(t *testing.T, c conversation, s *service, p *proxy) string {
+func hold(t *testing.T, c conversation, s *service, p *proxy, crowd int) string {
 	ctx, cancel := context.WithTimeout(t.Context(), *patience)
 	defer cancel()
-	first := &client{transcript: new(transcript), ctx: ctx, service: s, proxy: p, run: "run-" + rand.Text(), user: "fence"}
+	first := &client{transcript: new(transcript), ctx: ctx, service: s, proxy: p, run: "run-" + rand.Text(), user: "fence",
+		crowd: crowd}
 	finish := s.handler.record(first.run, first.transcript)
 	first.together(1, func(party *client, _ int) { c.run(party) })
 	finish(ctx)

@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/test/internal/s3test"
 )
 
@@ -30,14 +29,6 @@ var sizes = func() []int {
 	}
 	return sizes
 }()
-
-// crowd multiplies the number of slow clients.
-func crowd() int {
-	if testkit.Slow {
-		return 10
-	}
-	return 1
-}
 
 func guarded(p *proxy) bool { return !p.exempt }
 
@@ -146,16 +137,16 @@ var conversations = map[string]conversation{
 			c.sendWhenAsked(c.request("PUT", "a/x", data(size), "If-None-Match", "*"))
 		}
 	}},
-	"an early refusal": {want: refused, run: func(c *client) {
+	"an early refusal": {scales: true, want: refused, run: func(c *client) {
 		first := c.request("PUT", "a/x", data(1))
 		c.do(first)
-		for _, size := range slices.Repeat([]int{small, large, 8 << 20}, crowd()) {
+		for _, size := range slices.Repeat([]int{small, large, 8 << 20}, c.crowd) {
 			c.sendRegardless(c.request("PUT", "a/x", data(size), "If-None-Match", "*"))
 		}
 		c.noteStored(first)
 	}},
-	"an early refusal that resets the connection": {needs: exposed, want: refused, run: func(c *client) {
-		for range 10 * crowd() {
+	"an early refusal that resets the connection": {scales: true, needs: exposed, want: refused, run: func(c *client) {
+		for range 10 * c.crowd {
 			c.sendRegardless(c.request("PUT", "a/x", data(2<<20), behaviour, "refuse and reset"))
 		}
 	}},
@@ -295,9 +286,9 @@ var conversations = map[string]conversation{
 	"a service that reads slowly": {needs: scripted, want: stored, run: func(c *client) {
 		c.upload(c.request("PUT", "a/x", data(large), behaviour, "read slowly"))
 	}},
-	"many slow writers": {want: stored, run: func(c *client) {
+	"many slow writers": {scales: true, want: stored, run: func(c *client) {
 		// Encoding them all can outlast the proxy's timeout for headers, so it comes before the first dial.
-		n := 56 * crowd()
+		n := 56 * c.crowd
 		requests, heads, bodies, all := make([]*request, n), make([][]byte, n), make([][]byte, n), newBarrier(n)
 		for i := range n {
 			requests[i] = c.encode("signed chunks", "PUT", fmt.Sprint("a/", i), data(100<<10))
@@ -309,28 +300,28 @@ var conversations = map[string]conversation{
 			conn, r, body := c.dial(), requests[i], bodies[i]
 			conn.send(heads[i], body[:len(body)/2])
 			arrive()
-			all.stall()
+			c.stall(all)
 			conn.send(body[len(body)/2:])
 			conn.finish(r)
 			c.noteStored(r)
 		})
 	}},
-	"many slow readers": {want: `GET a/x: client got 200, \d{7} bytes`, run: func(c *client) {
-		c.do(c.request("PUT", "a/x", data(testkit.ByTier(1, 1, 6)<<20)))
-		all := newBarrier(15 * crowd())
-		c.together(15*crowd(), func(c *client, _ int) {
+	"many slow readers": {scales: true, want: `GET a/x: client got 200, \d{7} bytes`, run: func(c *client) {
+		c.do(c.request("PUT", "a/x", data(min(c.crowd, 6)<<20)))
+		all := newBarrier(15 * c.crowd)
+		c.together(15*c.crowd, func(c *client, _ int) {
 			arrive := sync.OnceFunc(all.Done)
 			defer arrive()
 			conn, r := c.dial(), c.request("GET", "a/x", nil)
 			conn.send(c.text(r))
 			resp := conn.next(r)
 			arrive()
-			all.stall()
+			c.stall(all)
 			c.noteResponse(r.label(), resp)
 		})
 	}},
-	"more requests than workers": {want: stored, run: func(c *client) {
-		c.together(6*crowd(), func(c *client, i int) {
+	"more requests than workers": {scales: true, want: stored, run: func(c *client) {
+		c.together(6*c.crowd, func(c *client, i int) {
 			c.upload(c.request("PUT", fmt.Sprint("a/", i), data(3<<20), behaviour, "queue"))
 		})
 	}},

@@ -28,9 +28,10 @@ var must = testkit.Must
 
 // conversation is what clients do with a service.
 type conversation struct {
-	needs ability
-	slow  bool // it waits for time to pass, so only the slow tier has it
-	run   func(*client)
+	needs  ability
+	slow   bool // it waits for time to pass, so only the slow tier has it
+	scales bool // it uses client.crowd
+	run    func(*client)
 	// want matches the direct transcript if the conversation's subject has occurred.
 	want        string
 	differences []difference
@@ -54,23 +55,27 @@ func TestProxyBehavesLikeADirectConnection(t *testing.T) {
 			t.Parallel()
 			s := start(t, site)
 			direct := map[string]string{}
-			for _, variant := range testkit.First(t, 5, variants) {
-				if s.has(store) && !variant.s3 {
-					continue
-				}
+			all := variantsFor(name, s)
+			crowded := sampleCrowded(t, all)
+			for _, variant := range all {
 				t.Run(variant.name, func(t *testing.T) {
 					p := site.startProxy(t, s, variant)
 					for _, name := range slices.Sorted(maps.Keys(conversations)) {
 						c := conversations[name]
-						if !s.has(c.needs) || c.slow && testkit.ByTier(t, true, true, false) ||
+						if !s.has(c.needs) || c.slow && !testkit.Slow ||
 							slices.ContainsFunc(c.through(p), func(d difference) bool { return d.unsupported }) {
 							continue
 						}
 						t.Run(name, func(t *testing.T) {
-							if direct[name] == "" {
-								direct[name] = c.holdDirectly(t, s)
+							crowd := 1
+							if c.scales && slices.Contains(crowded, variant) {
+								crowd = 10
 							}
-							c.compare(t, p, direct[name])
+							key := fmt.Sprint(name, crowd)
+							if direct[key] == "" {
+								direct[key] = c.holdDirectly(t, s, crowd)
+							}
+							c.compare(t, p, direct[key], crowd)
 						})
 					}
 					p.wantWithinMemoryLimit(t)
@@ -80,20 +85,35 @@ func TestProxyBehavesLikeADirectConnection(t *testing.T) {
 	}
 }
 
+// variantsFor returns the variants that run in front of a service in this tier.
+func variantsFor(name string, s *service) []variant {
+	return slices.DeleteFunc(slices.Clone(variants), func(v variant) bool {
+		return s.has(store) && !v.s3 || !testkit.Slow && v.inCI != name
+	})
+}
+
+// sampleCrowded returns the variants that meet ten times as many clients: in the slow tier, one with s3 and one without.
+func sampleCrowded(t *testing.T, all []variant) (some []variant) {
+	for _, s3 := range testkit.ByTier(t, nil, nil, []bool{true, false}) {
+		some = append(some, testkit.Sample(t, 1, slices.DeleteFunc(slices.Clone(all), func(v variant) bool { return v.s3 != s3 }))...)
+	}
+	return some
+}
+
 // through returns the differences that apply to a proxy.
 func (c conversation) through(p *proxy) []difference {
 	return slices.DeleteFunc(slices.Clone(c.differences), func(d difference) bool { return d.when != nil && !d.when(p) })
 }
 
-func (c conversation) holdDirectly(t *testing.T, s *service) string {
-	got := hold(t, c, s, nil)
+func (c conversation) holdDirectly(t *testing.T, s *service, crowd int) string {
+	got := hold(t, c, s, nil, crowd)
 	if strings.Contains(got, failed) || !regexp.MustCompile(c.want).MatchString(got) {
 		t.Fatalf("without the proxy, the transcript is\n%s\nwant no failure, and a match of %q", testkit.Tail(got), c.want)
 	}
 	return got
 }
 
-func (c conversation) compare(t *testing.T, p *proxy, want string) {
+func (c conversation) compare(t *testing.T, p *proxy, want string, crowd int) {
 	quarantine := false
 	for _, d := range c.through(p) {
 		quarantine = quarantine || d.quarantine
@@ -107,7 +127,7 @@ func (c conversation) compare(t *testing.T, p *proxy, want string) {
 		want = old.ReplaceAllString(want, d.new)
 	}
 	before := p.quarantines(t)
-	if got := hold(t, c, p.service, p); got != want {
+	if got := hold(t, c, p.service, p, crowd); got != want {
 		t.Errorf("the transcripts differ (- wanted, + through the proxy):\n%s%s", missing("-", want, got), missing("+", got, want))
 	}
 	if got := p.quarantines(t) > before; got != quarantine {

@@ -32,15 +32,15 @@ const (
 type variant struct {
 	name                       string
 	tls, s3, authority, exempt bool
+	inCI                       string // the service with which CI runs it, if any
 }
 
-// CI runs the first five variants.
 var variants = []variant{
-	{name: "plain"},
-	{name: "TLS", tls: true},
-	{name: "s3 and authority", s3: true, authority: true},
-	{name: "TLS, s3 and authority", tls: true, s3: true, authority: true},
-	{name: "exempt", exempt: true},
+	{name: "plain", inCI: "Go, HTTP 1.1"},
+	{name: "TLS", tls: true, inCI: "Go, HTTP 2"},
+	{name: "s3 and authority", s3: true, authority: true, inCI: "Go, HTTP 1.1"},
+	{name: "TLS, s3 and authority", tls: true, s3: true, authority: true, inCI: "Go, HTTP 1.1 with TLS"},
+	{name: "exempt", exempt: true, inCI: "Go, HTTP 1.1"},
 	{name: "only s3", s3: true},
 	{name: "only authority", authority: true},
 }

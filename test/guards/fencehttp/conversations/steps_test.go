@@ -4,8 +4,6 @@ import (
 	"net/http"
 	"sync"
 	"time"
-
-	"github.com/highwater/highwater/internal/testkit"
 )
 
 // sendWhenAsked sends a request's body only after 100 Continue.
@@ -58,8 +56,10 @@ func newBarrier(clients int) *barrier {
 	return b
 }
 
-// stall waits for all clients. In the slow tier, it then outlasts the time after which the proxy can evict one.
-func (b *barrier) stall() {
+// stall waits for all clients. In a crowd, it then outlasts the time after which the proxy can evict one.
+func (c *client) stall(b *barrier) {
 	b.Wait()
-	time.Sleep(testkit.ByTier(t, 0, 0, 2*time.Second))
+	if c.crowd > 1 {
+		time.Sleep(2 * time.Second)
+	}
 }
