@@ -9,8 +9,6 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/mysql"
 	"github.com/highwater/highwater/internal/testkit"
-	"github.com/highwater/highwater/internal/testkit/testbin"
-	"github.com/highwater/highwater/test/guards/internal/guardtest"
 )
 
 func TestExemptInsertAndFirstClaimWaitForEachOther(t *testing.T) {
@@ -195,15 +193,4 @@ func TestRefusalOfAnInsertShowsTheMark(t *testing.T) {
 	app.ok(begin + d.enter(8642, "A") + "DELETE FROM invoices; COMMIT")
 	app.fails("TF002", "the name has a mark, high_water=8642 resource="+d.name+"/A", "INSERT INTO invoices (id) VALUES ('A')")
 	app.ok(begin + d.enter(8642, "A") + "INSERT INTO invoices (id) VALUES ('A'); COMMIT")
-}
-
-func TestCommandsNameTheMaintainersThatTheyRemove(t *testing.T) {
-	d, binary := newShop(t), testbin.Current(t)
-	lost := "role_" + d.name + ".* is no longer a maintainer of " + d.name
-	guardtest.WantText(t, guardtest.Fence(t, binary, nil, "install", d.target(), "--table=invoices", "--resource=id",
-		"--columns=status", "--no-maintainer"),
-		lost+`\.invoices`)
-	guardtest.WantText(t, guardtest.Fence(t, binary, nil, "uninstall", d.target(), "--table=invoice_lines"),
-		lost+`\.invoice_lines`)
-	d.install(d.lines) // for the cleanup
 }

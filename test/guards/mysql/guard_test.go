@@ -40,7 +40,12 @@ func TestEveryKindOfStatementIsGuarded(t *testing.T) {
 			statement{"returning", "INSERT INTO `rows` VALUES ('A', 9, 9) RETURNING n", "DELETE FROM `rows` WHERE n = 9"})
 	} else {
 		d.exec("CREATE JSON RELATIONAL DUALITY VIEW documents AS SELECT JSON_DUALITY_OBJECT(WITH (INSERT, UPDATE, DELETE) '_id': id, 'amount': amount) FROM invoices")
-		statements = append(statements, statement{"JSON duality view", "UPDATE documents SET data = JSON_OBJECT('_id', 'A', 'amount', 7) WHERE data->'$._id' = 'A'", ""})
+		const update = "UPDATE documents SET data = JSON_OBJECT('_id', 'A', 'amount', 7) WHERE data->'$._id' = 'A'"
+		if strings.HasPrefix(d.text("SELECT VERSION()"), "9.6.") { // whose Community Edition cannot write through such a view
+			d.unchanged(func() { s.fails("HY000", "not available in this edition", update) })
+		} else {
+			statements = append(statements, statement{"JSON duality view", update, ""})
+		}
 	}
 	for _, c := range statements {
 		t.Run(c.name, func(t *testing.T) {

@@ -40,7 +40,7 @@ func guardedBy(t *testing.T, commit string) *database {
 
 func TestStoredGuardOfAReleaseUpgrades(t *testing.T) {
 	t.Parallel()
-	guardtest.EachRelease(t, upgradeFrom)
+	guardtest.EachDistinctRelease(t, server.Client(), upgradeFrom)
 }
 
 func upgradeFrom(t *testing.T, commit string) {

@@ -34,8 +34,6 @@ func TestMain(m *testing.M) {
 	if flag.Lookup("test.bench").Value.String() != "" {
 		config = []string{"fsync=on"} // PostgreSQL's default
 	}
-	// The tests wait for locks, timeouts and the server more than they compute.
-	flag.Set("test.parallel", "6")
 	pgtest.Main(m, &server, config...)
 }
 

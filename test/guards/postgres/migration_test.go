@@ -158,7 +158,7 @@ func (d *database) installAs(t *testing.T, commit string, names ...string) {
 
 func TestStoredGuardOfAReleaseWorksAndUpgradesInPlace(t *testing.T) {
 	t.Parallel()
-	guardtest.EachRelease(t, func(t *testing.T, commit string) {
+	guardtest.EachDistinctRelease(t, "postgres", func(t *testing.T, commit string) {
 		for role := range installers {
 			t.Run(role, func(t *testing.T) { upgradeInPlace(t, commit, role) })
 		}

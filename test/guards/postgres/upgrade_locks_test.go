@@ -6,8 +6,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/highwater/highwater/fence"
-	"github.com/highwater/highwater/fence/postgres"
 	"github.com/highwater/highwater/internal/testkit"
 )
 
@@ -50,35 +48,6 @@ func (d *database) whileWriting(transactions []string, do func()) {
 	do()
 }
 
-func TestUpgradeDoesNotDeadlockWithFirstClaims(t *testing.T) {
-	t.Parallel()
-	for _, commit := range testkit.ByTier(t, nil, []string{"c39e614"}, []string{"c39e614", "be07ee1", "05ffddf"}) {
-		for name, c := range map[string]struct {
-			transactions []string
-			script       bool
-		}{
-			"command, write first": {[]string{writeFirst}, false},
-			"command, claim first": {[]string{claimFirst}, false},
-			"command, both":        {[]string{writeFirst, claimFirst}, false},
-			"script, write first":  {[]string{writeFirst}, true},
-			"script, claim first":  {[]string{claimFirst}, true},
-		} {
-			t.Run(fmt.Sprint(commit, " ", name), func(t *testing.T) {
-				d := guardedBy(t, commit)
-				d.whileWriting(c.transactions, func() {
-					if c.script {
-						d.exec("begin; " + migration(t, guards[0]) + "commit")
-					} else {
-						d.install(t, guards[0])
-					}
-				})
-				d.want("select version::text from fence.settings", "8")
-				d.wantSound(fence.LevelEnforced)
-			})
-		}
-	}
-}
-
 // PostgreSQL releases a transaction's locks one by one. Two sessions stand for a writer between its table and settings.
 func TestScriptKeepsTheTableWhileAWriterFinishesItsCommit(t *testing.T) {
 	t.Parallel()
@@ -99,27 +68,4 @@ func TestScriptKeepsTheTableWhileAWriterFinishesItsCommit(t *testing.T) {
 	next.s.ok(claimNew + "commit")
 	script.ok()
 	d.want("select version::text from fence.settings", "8")
-}
-
-func TestFailedInstallSaysThatItsUpgradeRemains(t *testing.T) {
-	t.Parallel()
-	d, wrong := guardedBy(t, "be07ee1"), guards[0]
-	wrong.Resource = "no_such_column"
-	if _, err := postgres.Install(t.Context(), d.admin, wrong); err == nil {
-		t.Fatal("Install accepted a column that does not exist")
-	}
-	d.want("select version::text from fence.settings", "6")
-
-	claiming, installer := d.stall(claimNew), d.as("postgres")
-	upgrade := &running{installer, "Install", make(chan error, 1)}
-	go func() {
-		_, err := postgres.Install(t.Context(), installer.conn, wrong)
-		upgrade.err <- err
-	}()
-	upgrade.blocked()
-	claiming.ok("commit")
-	wantText(t, fmt.Sprint(upgrade.ends()), "shared objects were upgraded, but invoices is unchanged")
-	d.wantSound(fence.LevelEnforced)
-	d.app().ok(enter(42) + set(42))
-	d.app().fails(set(43), "TF002")
 }

@@ -29,8 +29,7 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	}
-	flag.Parse()
-	flag.Set("test.parallel", "6") // the tests wait for locks and the disk as well
+	flag.Set("test.parallel", "4") // only the default: the tests wait for locks and the disk
 	os.Exit(m.Run())
 }
 

@@ -54,7 +54,7 @@ func guardedBy(t *testing.T, commit string) *database {
 
 func TestStoredGuardOfAReleaseUpgrades(t *testing.T) {
 	t.Parallel()
-	guardtest.EachRelease(t, upgradeFrom)
+	guardtest.EachDistinctRelease(t, "sqlite", upgradeFrom)
 }
 
 func upgradeFrom(t *testing.T, commit string) {

@@ -30,7 +30,7 @@ func TestPruneRemovesOnlyOldMarksFromEveryPage(t *testing.T) {
 
 func TestReleasedGuardIsPrunedWithoutAnUpgrade(t *testing.T) {
 	t.Parallel()
-	guardtest.EachRelease(t, func(t *testing.T, commit string) {
+	guardtest.EachDistinctRelease(t, "sqlite", func(t *testing.T, commit string) {
 		g, released := guardedBy(t, commit).contract(), testbin.Oldest(t)
 		contract.PruneAfterRelease(t, g, released)
 		guardtest.Fence(t, released, nil, "verify", g.Target, "--static")

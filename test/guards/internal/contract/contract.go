@@ -120,7 +120,6 @@ func Run(t *testing.T, open Open) {
 		"ScriptRefusesToResetAnOption":          scriptRefusesToResetAnOption,
 		"LockSealsAsAWriter":                    lockSealsAsAWriter,
 		"GuardPassesTheConformanceCheck":        guardPassesTheConformanceCheck,
-		"ExemptionsPassTheConformanceCheck":     exemptionsPassTheConformanceCheck,
 		"PruneKeepsRejectionsAndLiveLeases":     pruneKeepsRejectionsAndLiveLeases,
 		"CooperativeGuardChecksOnlyTokens":      cooperativeGuardChecksOnlyTokens,
 		"OnlyListedOperationsNeedAToken":        onlyListedOperationsNeedAToken,
@@ -129,6 +128,7 @@ func Run(t *testing.T, open Open) {
 		run(t, open, name, scenario)
 	}
 	if testkit.ByTier(t, false, false, true) {
+		run(t, open, "ExemptionsPassTheConformanceCheck", exemptionsPassTheConformanceCheck)
 		run(t, open, "TraceFailsClosedAndLeavesNothing", traceFailsClosedAndLeavesNothing)
 	}
 }

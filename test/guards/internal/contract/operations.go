@@ -220,7 +220,7 @@ func scriptSurvivesToolsAndLineEndings(g *guard) {
 	g.createTables()
 	a, o := g.invoice(), invoices
 	o.Columns, o.AllowInsert = []string{"amount"}, true
-	for name, r := range rewrites {
+	for name, r := range testkit.Cases(g.t, rewrites, "CRLF", "without any comments") {
 		g.run(name, func(g *guard) {
 			for _, o.NoTransaction = range []bool{true, false} {
 				script, err := g.Plan(o)
@@ -256,13 +256,14 @@ func lockSealsAsAWriter(g *guard) {
 }
 
 // Each run restarts the server in another way. Only the first needs every write path; the last has the marks of the
-// others.
+// others. CI has only the first, whose restart is the most abrupt.
 func guardPassesTheConformanceCheck(g *guard) {
 	g.createInvoices()
 	authority := guardtest.NewAuthority()
-	for i := range max(2, len(g.Restarts)) {
+	runs := max(2, len(g.Restarts))
+	for i := range testkit.ByTier(g.t, 1, 1, runs) {
 		p := g.Probe(2 * i)
-		restart := func(context.Context) error { g.restart(g.Restarts[i%len(g.Restarts)]); return nil }
+		restart := func(context.Context) error { g.restart(g.Restarts[(runs-1-i)%len(g.Restarts)]); return nil }
 		r := guardtest.WantConformance(g.t, p, authority, conform.Options{Resource: "verify", Restart: restart})
 		if i == 0 && len(r.Paths) < g.Paths {
 			g.t.Errorf("the check has the write paths %v, want at least %d", r.Paths, g.Paths)

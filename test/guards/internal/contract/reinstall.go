@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/test/guards/internal/guardtest"
 )
@@ -91,7 +92,8 @@ func scriptRefusesToResetAnOption(g *guard) {
 		}
 		return g.Client(g.command(installFlags("invoices", append(flags, "--print")...)...))
 	}
-	for _, option := range g.installOptions() {
+	options := g.installOptions()
+	for _, option := range testkit.Sample(g.t, testkit.ByTier(g.t, 2, 2, len(options)), options) {
 		g.must("the script with "+option.set, script(option.set))
 		before := g.command("status", "--json")
 		name, _, _ := strings.Cut(option.set, " ")

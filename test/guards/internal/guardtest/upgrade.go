@@ -3,7 +3,10 @@ package guardtest
 import (
 	"context"
 	"errors"
+	"fmt"
+	"os"
 	"regexp"
+	"slices"
 	"testing"
 
 	"github.com/highwater/highwater/fence"
@@ -53,4 +56,36 @@ func CheckUpgrade(t *testing.T, target string, env []string, write func(ctx cont
 // EachRelease runs test as a parallel subtest with the commit of each release. CI has only the first and the latest.
 func EachRelease(t *testing.T, test func(t *testing.T, commit string)) {
 	testbin.Each(t, testkit.Ends(testbin.Releases), test)
+}
+
+// EachDistinctRelease is [EachRelease] for a test that knows a release only by the files of a subject of
+// [testbin.Stored]. Of several releases that stored the same bytes, it runs only the latest.
+func EachDistinctRelease(t *testing.T, subject string, test func(t *testing.T, commit string)) {
+	if os.Getenv("HIGHWATER_RECORD") != "" { // the files do not exist yet
+		EachRelease(t, test)
+		return
+	}
+	var distinct []string
+	latest := map[string]string{} // commits, by what they stored
+	for _, commit := range slices.Backward(testkit.Ends(testbin.Releases)) {
+		stored := contents(t, testbin.Stored(t, subject, commit, nil))
+		if same, ok := latest[stored]; ok {
+			t.Logf("%s stored the same bytes as %s", commit, same)
+			continue
+		}
+		latest[stored], distinct = commit, append(distinct, commit)
+	}
+	testbin.Each(t, distinct, test)
+}
+
+// contents returns the names and bytes of a directory's files.
+func contents(t *testing.T, dir string) (all string) {
+	files, err := os.ReadDir(dir)
+	testkit.Must(t, err)
+	for _, file := range files {
+		data, err := os.ReadFile(dir + "/" + file.Name())
+		testkit.Must(t, err)
+		all += fmt.Sprintf("%s %d %s", file.Name(), len(data), data)
+	}
+	return all
 }
