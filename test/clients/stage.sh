@@ -13,7 +13,6 @@ go_test test "${race[@]}" ./clients/goclient
 HIGHWATER_BIN=$(binary) scripts/check-clients
 $ci && return
 
-go_test test -tags java ./clients/scenarios
 PATH=$mysql:$PATH go_test test ./clients/scenarios -run 'BlocksReport/./sweep/./mysql|SwappedTable'
 PATH=$mysql:$PATH go_test test ./clients/java -run 'BlocksReport/sweep/./mysql|SwappedTable'
 scripts/test-sqlalchemy

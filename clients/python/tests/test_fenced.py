@@ -25,7 +25,9 @@ import highwater
 POSTGRES, MYSQL, SQLITE = (os.environ[name] for name in ("POSTGRES_URL", "MYSQL_SOCKET", "SQLITE_FILE"))
 CONNECT = {
     "postgresql": partial(psycopg2.connect, POSTGRES),
-    "mysql": partial(pymysql.connect, unix_socket=MYSQL, user="root", database="shop", client_flag=FOUND_ROWS),
+    "mysql": partial(  # with TLS, PyMySQL loads the system's CAs for each connection
+        pymysql.connect, unix_socket=MYSQL, user="root", database="shop", client_flag=FOUND_ROWS, ssl_disabled=True,
+    ),
     "sqlite": partial(sqlite3.connect, SQLITE),
 }
 MYSQLCLIENT = partial(MySQLdb.connect, unix_socket=MYSQL, user="root", database="shop")

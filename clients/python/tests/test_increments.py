@@ -22,6 +22,7 @@ from highwater._sql.mysql import MySQL
 from highwater._sql.postgresql import PostgreSQL
 
 SEED = 1
+IN_CI = {"postgresql": ["READ COMMITTED"], "mysql": ["REPEATABLE READ"], "sqlite": ["SERIALIZABLE"]}  # the defaults
 LOCK_WAITS = {
     "postgresql": "SELECT count(*) FROM pg_locks WHERE NOT granted",
     "mysql": "SELECT variable_value + 0 FROM information_schema.global_status "
@@ -103,7 +104,7 @@ class Turns:
         rival.result()
 
 
-class Increments(unittest.TestCase):
+class Case(unittest.TestCase):
     def check(self, helper: Helper, database: str, level: str) -> None:
         turns = list(itertools.product(["nothing", "another table", "the counter"], ["inside", "contended", "sealed"]))
         random.Random(f"{SEED} {helper.__name__} {database} {level}").shuffle(turns)
@@ -114,11 +115,21 @@ class Increments(unittest.TestCase):
                     counter.take(*turn)
                 self.assertEqual(run(database, latest(counter.name)), counter.acknowledged, "an increment was lost")
 
-    def test_the_counter_equals_the_acknowledged_increments(self) -> None:
-        for database, levels in LEVELS.items():
+    def check_each_helper(self, databases: dict[str, list[str]]) -> None:
+        for database, levels in databases.items():
             for helper, level in itertools.product(helpers(database), levels):
                 with self.subTest((helper.__name__, database, level)):
                     self.check(helper, database, level)
+
+
+class OtherLevels(Case):
+    def test_the_counter_equals_the_acknowledged_increments(self) -> None:
+        self.check_each_helper({name: [each for each in LEVELS[name] if each not in IN_CI[name]] for name in LEVELS})
+
+
+class Increments(Case):
+    def test_the_counter_equals_the_acknowledged_increments(self) -> None:
+        self.check_each_helper(IN_CI)
 
     def test_each_precaution_is_needed(self) -> None:
         async def any_snapshot(guard: Any, leases: object, enter_all: Any) -> None:

@@ -4,11 +4,8 @@ import (
 	"flag"
 	"os"
 	"regexp"
-	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/testkit"
-	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/test/internal/pgtest"
 )
@@ -21,14 +18,6 @@ CREATE TABLE account_lines (id varchar(100) PRIMARY KEY, amount int NOT NULL, ac
 CREATE TABLE tags (account_id varchar(100) NOT NULL, tag varchar(100) NOT NULL);
 CREATE INDEX lines_by_account ON account_lines (account_id);
 CREATE INDEX tags_by_account ON tags (account_id);`
-
-// TestSpringApplicationsKeepTheirBehaviour is the part of the comparison that CI runs.
-func TestSpringApplicationsKeepTheirBehaviour(t *testing.T) {
-	testkit.Requires(t, "mvn")
-	compileApplications(t, libraries, "boot3")
-	env := append(applicationsOnPostgres(t), endpoints(clustertest.Single(t)))
-	compareApplications(t, "boot3", env, strings.Fields(*springSeeds))
-}
 
 // compiled has the arguments of the calls of compileApplications that have succeeded.
 var compiled = map[[2]string]bool{}

@@ -11,49 +11,71 @@ import (
 )
 
 func TestBlocksReportWhatWasSaved(t *testing.T) {
-	testkit.Requires(t, "mvn")
-	compileApplications(t, libraries, "boot3")
-	runner := blocktest.Start(t, "env", shortLivedJVM,
-		"java", "-cp", classPath(t, libraries, "boot3"), "applications.Blocks", clustertest.Single(t))
+	runner := startBlocks(t, clustertest.Single(t))
 	sample := []string{"pooled", "spring-jdbc", "spring-auto-commit"}
 	helpers := testkit.ByTier(t, nil, sample, append(sample, "unpooled", "druid", "spring-jpa"))
-	slow := testkit.ByTier(t, false, false, true)
-	for _, db := range append(blocktest.Databases(t), blocktest.TLSDatabases(t)...) {
-		drivers := []string{"postgresql"}
-		switch db.Kind {
-		case "sqlite":
-			continue
-		case "mysql":
-			drivers = testkit.First(t, 1, []string{"mariadb", "mysql"})
+	plain := slices.DeleteFunc(blocktest.Databases(t), func(db *blocktest.Database) bool { return db.Kind == "sqlite" })
+	all := slices.Concat(plain, blocktest.TLSDatabases(t))
+	for _, name := range helpers {
+		t.Run("generated/"+name, func(t *testing.T) { runGenerated(t, runner, name, plain) })
+		if name != "spring-auto-commit" { // that job is no transaction
+			runSweeps(t, runner, name, all)
 		}
-		for _, driver := range drivers {
+	}
+}
+
+// startBlocks starts the program that runs the blocks of each helper.
+func startBlocks(t *testing.T, endpoint string) *blocktest.Runner {
+	testkit.Requires(t, "mvn")
+	compileApplications(t, libraries, "boot3")
+	return blocktest.Start(t, "env", shortLivedJVM, "java", "-cp", classPath(t, libraries, "boot3"), "applications.Blocks", endpoint)
+}
+
+// driversOf returns the names that blocksURL accepts for a database, the usual one first.
+func driversOf(t *testing.T, db *blocktest.Database) []string {
+	if db.Kind == "postgresql" {
+		return []string{"postgresql"}
+	}
+	return testkit.First(t, 1, []string{"mariadb", "mysql"})
+}
+
+func runGenerated(t *testing.T, runner *blocktest.Runner, name string, databases []*blocktest.Database) {
+	thorough := blocktest.Thorough(t, databases)
+	for _, db := range databases {
+		for _, driver := range driversOf(t, db) {
 			source := blocksURL(t, driver, db)
-			if slow && driver == "mariadb" && db.Guard == "cooperative" && !db.TLS {
-				// With such a URL, the driver replaces a lost connection, and reports that with another SQLSTATE.
-				sweep := blocktest.Sweep{
-					Helper: runner.Helper("pooled " + strings.Replace(source, "://", ":sequential://", 1)),
-					Lacks:  []string{"nest"},
+			if driver == "mysql" {
+				if name != "unpooled" {
+					continue
 				}
-				t.Run("sweep/failover/"+db.String(), func(t *testing.T) { sweep.Check(t, db) })
+				// By default it sends "begin" as a SET, after which the transaction still locks the mark, but its rows look
+				// unchecked.
+				source += "&useLocalSessionState=true"
 			}
-			for _, name := range helpers {
-				helper, subtest := runner.Helper(name+" "+source), name+"/"+db.String()+"/"+driver
-				if !db.TLS && (driver != "mysql" || name == "unpooled") {
-					generated := helper
-					if driver == "mysql" {
-						// By default it sends "begin" as a SET, after which the transaction still locks the mark, but its
-						// rows look unchecked.
-						generated = runner.Helper(name + " " + source + "&useLocalSessionState=true")
-					}
-					t.Run("generated/"+subtest, func(t *testing.T) { checkGenerated(t, db, name, generated) })
-				}
-				if name != "spring-auto-commit" && (slow || db.Guard == "cooperative") { // that job is no transaction
-					sweep := blocktest.Sweep{Helper: helper}
-					if name != "spring-jdbc" { // only its manager has NESTED transactions
-						sweep.Lacks = []string{"nest"}
-					}
-					t.Run("sweep/"+subtest, func(t *testing.T) { sweep.Check(t, db) })
-				}
+			g := blocktest.Generated{Helper: runner.Helper(name + " " + source), IsThorough: slices.Contains(thorough, db)}
+			t.Run(db.String()+"/"+driver, func(t *testing.T) { checkGenerated(t, db, name, g) })
+		}
+	}
+}
+
+func runSweeps(t *testing.T, runner *blocktest.Runner, name string, databases []*blocktest.Database) {
+	check := func(subtest, source string, db *blocktest.Database) {
+		sweep := blocktest.Sweep{Helper: runner.Helper(name + " " + source)}
+		if name != "spring-jdbc" { // only its manager has NESTED transactions
+			sweep.Lacks = []string{"nest"}
+		}
+		t.Run("sweep/"+subtest, func(t *testing.T) { sweep.Check(t, db) })
+	}
+	for _, db := range databases {
+		if !testkit.Slow && db.Guard != "cooperative" {
+			continue
+		}
+		for _, driver := range driversOf(t, db) {
+			source := blocksURL(t, driver, db)
+			check(name+"/"+db.String()+"/"+driver, source, db)
+			if testkit.Slow && name == "pooled" && driver == "mariadb" && db.Guard == "cooperative" && !db.TLS {
+				// With such a URL, the driver replaces a lost connection, and reports that with another SQLSTATE.
+				check("failover/"+db.String(), strings.Replace(source, "://", ":sequential://", 1), db)
 			}
 		}
 	}
@@ -73,33 +95,32 @@ func blocksURL(t *testing.T, driver string, db *blocktest.Database) string {
 }
 
 // checkGenerated runs the bodies that mostly break the rules.
-func checkGenerated(t *testing.T, db *blocktest.Database, name string, helper blocktest.Helper) {
+func checkGenerated(t *testing.T, db *blocktest.Database, name string, g blocktest.Generated) {
 	switch name {
 	case "spring-auto-commit":
-		checkEachStatement(t, db, helper)
+		checkEachStatement(t, db, g)
+		return
 	case "unpooled", "druid":
-		checkWithoutProxy(t, db, helper)
+		g.IsLimit = isLimitWithoutProxy
 	case "pooled":
-		blocktest.CheckExcept(t, db, helper, blocktest.Result.DeadlockHidesCommit)
-	default:
-		blocktest.Check(t, db, helper)
+		g.IsLimit = blocktest.Result.DeadlockHidesCommit
 	}
+	g.Check(t, db)
 }
 
-// checkWithoutProxy allows a hidden commit, and an unknown outcome after a caught eviction, which looks as if the work had
-// closed the connection.
-func checkWithoutProxy(t *testing.T, db *blocktest.Database, helper blocktest.Helper) {
-	blocktest.CheckExcept(t, db, helper, func(r blocktest.Result) bool {
-		caughtEviction := r.Outcome == blocktest.Unknown && strings.Contains(strings.Join(r.Steps, " "), "evict error")
-		return caughtEviction || r.DeadlockHidesCommit() || db.Kind == "postgresql" && r.HidesCommit()
-	})
+// isLimitWithoutProxy allows a hidden commit, and an unknown outcome after a caught eviction, which looks as if the work
+// had closed the connection.
+func isLimitWithoutProxy(r blocktest.Result) bool {
+	caughtEviction := r.Outcome == blocktest.Unknown && strings.Contains(strings.Join(r.Steps, " "), "evict error")
+	return caughtEviction || r.DeadlockHidesCommit() || r.Kind == "postgresql" && r.HidesCommit()
 }
 
 // checkEachStatement judges a Spring job without a manager's transaction, whose errors promise no rollback.
-func checkEachStatement(t *testing.T, db *blocktest.Database, helper blocktest.Helper) {
+func checkEachStatement(t *testing.T, db *blocktest.Database, g blocktest.Generated) {
 	isChange := func(step string) bool { return step == "write" || step == "truncate" }
-	for _, body := range append(db.Bodies(t), []string{"truncate", "write", "write"}, []string{"evict", "truncate", "write"}) {
-		r := blocktest.Run(t, db, helper, body)
+	bodies := append(db.Bodies(t, g.IsThorough), []string{"truncate", "write", "write"}, []string{"evict", "truncate", "write"})
+	for _, body := range bodies {
+		r := blocktest.Run(t, db, g.Helper, body)
 		evicted := slices.Index(r.Steps, "evict")
 		healthy := !slices.ContainsFunc(body, func(step string) bool { return !isChange(step) })
 		writes := strings.Count(strings.Join(body, " "), "write")

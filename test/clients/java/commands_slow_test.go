@@ -5,24 +5,21 @@ package java
 import (
 	"testing"
 
-	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/test/clients/internal/blocktest"
 )
 
 func TestBlocksSucceedBesideEveryFenceCommand(t *testing.T) {
-	testkit.Requires(t, "mvn")
-	compileApplications(t, libraries, "boot3")
 	endpoint := clustertest.Single(t)
-	runner := blocktest.Start(t, "env", shortLivedJVM, "java", "-cp", classPath(t, libraries, "boot3"), "applications.Blocks", endpoint)
+	runners := map[string]*blocktest.Runner{"pooled": startBlocks(t, endpoint), "spring-jdbc": startBlocks(t, endpoint)}
 	for _, db := range blocktest.CommandDatabases(t) {
-		driver, ok := map[string]string{"postgresql": "postgresql", "mysql": "mariadb"}[db.Kind]
-		if !ok {
+		if db.Kind == "sqlite" {
 			continue
 		}
-		for _, name := range []string{"pooled", "spring-jdbc"} {
-			helper := runner.Helper(name + " " + blocksURL(t, driver, db))
-			t.Run(name+"/"+db.String(), func(t *testing.T) { db.CheckBesideCommands(t, helper, endpoint) })
+		helpers := map[string]blocktest.Helper{}
+		for name, runner := range runners {
+			helpers[name] = runner.Helper(name + " " + blocksURL(t, driversOf(t, db)[0], db))
 		}
+		t.Run(db.String(), func(t *testing.T) { db.CheckBesideCommands(t, helpers, endpoint) })
 	}
 }

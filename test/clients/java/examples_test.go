@@ -138,12 +138,12 @@ func buildSpringBilling(t *testing.T, option string) string {
 	return filepath.Join(dir, "target", "billing.jar")
 }
 
-// The libraries must be in the local Maven repository, where stage java installs them.
+// The libraries must be in the local Maven repository, where stage clients installs them.
 func TestProjectOutsideTheCheckoutHoldsALease(t *testing.T) {
 	testkit.Requires(t, "mvn")
 	dir := t.TempDir()
 	must(t, os.CopyFS(dir, os.DirFS("testdata/project")))
-	run(t, nil, "mvn", "-B", "-q", "-f", dir, "-Dhighwater.version="+version.Number[1:],
+	run(t, []string{shortLivedJVM}, "mvn", "-B", "-q", "-f", dir, "-Dhighwater.version="+version.Number[1:],
 		"compile", "dependency:copy-dependencies")
 	classpath := dir + "/target/classes:" + dir + "/target/dependency/*"
 	out := run(t, nil, "java", "-cp", classpath, "Main", clustertest.Single(t))

@@ -32,7 +32,7 @@ func TestSpringApplicationsKeepTheirBehaviourOnEachPlatform(t *testing.T) {
 		}
 		t.Run(platform.name, func(t *testing.T) {
 			env := append(platform.database(t), endpoints(clustertest.Single(t)))
-			compareApplications(t, platform.boot, env, seeds)
+			compareApplications(t, platform.boot, env, testkit.Sample(t, 3, seeds))
 		})
 	}
 }

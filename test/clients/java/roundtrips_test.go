@@ -6,16 +6,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/test/clients/internal/blocktest"
 )
 
 func TestRoundTripsMatchTheManual(t *testing.T) {
-	testkit.Requires(t, "mvn")
-	compileApplications(t, libraries, "boot3")
-	runner := blocktest.Start(t, "env", shortLivedJVM,
-		"java", "-cp", classPath(t, libraries, "boot3"), "applications.Blocks", clustertest.Single(t))
+	runner := startBlocks(t, clustertest.Single(t))
 	for _, db := range blocktest.CountedDatabases(t) {
 		source := blocksURL(t, strings.Replace(db.Kind, "mysql", "mariadb", 1), db)
 		db.CheckRoundTrips(t, "Java, `Fenced`", runner.Helper("pooled "+source))

@@ -21,15 +21,17 @@ CREATE TABLE notes (id varchar(100) PRIMARY KEY);
 CREATE TABLE guarded_lines (id varchar(100), n int, PRIMARY KEY (id, n));
 CREATE TABLE plain_lines (id varchar(100), n int, PRIMARY KEY (id, n));`
 
-// TestTransactionsAreFenced runs the JUnit tests of JDBC and Spring, including those that need servers.
+// TestTransactionsAreFenced runs the JUnit tests of JDBC and Spring that scripts/check-java leaves out: those that need
+// servers, and all on Spring Boot 4.
 func TestTransactionsAreFenced(t *testing.T) {
 	testkit.Requires(t, "mvn")
 	env := startServers(t)
-	const spring = "highwater-spring-boot-starter,highwater-shedlock"
+	const starter = "highwater-spring-boot-starter"
 	maven := []string{"mvn", "-B", "-q", "-f", libraries + "/pom.xml", "test", "-DexcludedGroups=", "-DfailIfNoTests"}
-	t.Run("JDBC", func(t *testing.T) { run(t, env, append(maven, "-pl", "highwater-jdbc")...) })
-	t.Run("Boot3", func(t *testing.T) { run(t, env, append(maven, "-pl", spring)...) })
-	t.Run("Boot4", func(t *testing.T) { run(t, env, append(maven, "-pl", spring, "-Pboot4")...) })
+	t.Run("Boot3", func(t *testing.T) {
+		run(t, env, append(maven, "-pl", "highwater-jdbc,"+starter, "-Dgroups=servers")...)
+	})
+	t.Run("Boot4", func(t *testing.T) { run(t, env, append(maven, "-pl", starter+",highwater-shedlock", "-Pboot4")...) })
 }
 
 // startServers returns the environment in which the JUnit tests find their servers.
@@ -95,7 +97,7 @@ func TestClientSurvivesFaults(t *testing.T) {
 	startTLSGateway(t, node, files+"/misnamed", "other.test", tls.VersionTLS13)
 	startTLSGateway(t, node, files+"/sni", "localhost", tls.VersionTLS13)
 	writeKeyFormats(t, files+"/formats")
-	out := run(t, []string{endpoints(node), "TLS_FILES=" + files}, "mvn", "-B", "-ntp", "-f", libraries+"/pom.xml",
+	out := run(t, []string{shortLivedJVM, endpoints(node), "TLS_FILES=" + files}, "mvn", "-B", "-ntp", "-f", libraries+"/pom.xml",
 		"-pl", "highwater-client", "test", "-DexcludedGroups=", "-Dgroups=servers")
 	if !regexp.MustCompile(`(?m)Tests run: [1-9]\d*, Failures: 0, Errors: 0, Skipped: 0$`).MatchString(out) {
 		t.Errorf("tests were skipped, or none ran:\n%s", out)

@@ -39,7 +39,7 @@ const billsTwice = `
 	assertEquals(107, jdbc.queryForObject("SELECT amount FROM invoices", Integer.class));
 }}`
 
-// The libraries must be in the local Maven repository, where stage java installs them.
+// The libraries must be in the local Maven repository, where stage clients installs them.
 func TestShedLockStepsWorkAsPrinted(t *testing.T) {
 	testkit.Requires(t, "mvn")
 	shop := project{t, t.TempDir()}

@@ -1,5 +1,3 @@
-//go:build !java
-
 package scenarios
 
 import (
@@ -41,9 +39,9 @@ func (h blockHelper) outcomeAfter(step string, db *blocktest.Database) blocktest
 }
 
 // checkGenerated runs the bodies that mostly break the rules.
-func (h blockHelper) checkGenerated(t *testing.T, db *blocktest.Database, helper blocktest.Helper) {
+func (h blockHelper) checkGenerated(t *testing.T, db *blocktest.Database, helper blocktest.Helper, isThorough bool) {
 	if testkit.ByTier(t, false, false, true) || db.Guard == "cooperative" {
-		blocktest.CheckExcept(t, db, helper, h.isLimit, strings.Fields(h.lacks)...)
+		blocktest.Generated{Helper: helper, Lacks: strings.Fields(h.lacks), IsLimit: h.isLimit, IsThorough: isThorough}.Check(t, db)
 	}
 	for step := range strings.FieldsSeq(h.mayEndWith) {
 		want := h.outcomeAfter(step, db)
@@ -68,19 +66,26 @@ func TestFencedBlocksReportWhatWasSaved(t *testing.T) {
 	databases := append(blocktest.Databases(t), blocktest.TLSDatabases(t)...)
 	check := func(t *testing.T, find func(string) blocktest.Helper, helpers []blockHelper) {
 		for _, h := range helpers {
-			for _, db := range databases {
-				if !slices.Contains(strings.Fields(h.kinds), db.Kind) {
-					continue
-				}
-				name, inTier := h.name+"/"+db.String(), slow || db.Guard == "cooperative"
-				if (inTier || h.mayEndWith != "") && !db.TLS && !slices.Contains(onlySwept, h.name) {
-					t.Run("generated/"+name, func(t *testing.T) { h.checkGenerated(t, db, find(h.name)) })
-				}
-				if inTier && h.name != "raw" { // which differs from "sql" only in how it breaks the rules
+			its := slices.DeleteFunc(slices.Clone(databases), func(db *blocktest.Database) bool {
+				return !slices.Contains(strings.Fields(h.kinds), db.Kind)
+			})
+			if !slices.Contains(onlySwept, h.name) {
+				t.Run("generated/"+h.name, func(t *testing.T) {
+					plain := slices.DeleteFunc(slices.Clone(its), func(db *blocktest.Database) bool { return db.TLS })
+					thorough := blocktest.Thorough(t, plain)
+					for _, db := range plain {
+						if slow || db.Guard == "cooperative" || h.mayEndWith != "" {
+							t.Run(db.String(), func(t *testing.T) { h.checkGenerated(t, db, find(h.name), slices.Contains(thorough, db)) })
+						}
+					}
+				})
+			}
+			for _, db := range its {
+				if (slow || db.Guard == "cooperative") && h.name != "raw" { // which differs from "sql" only in how it breaks the rules
 					sweep := blocktest.Sweep{
 						Helper: find(h.name), Lacks: strings.Fields(h.lacks), CommitsThroughORM: slices.Contains(ormRecipes, h.name),
 					}
-					t.Run("sweep/"+name, func(t *testing.T) { sweep.Check(t, db) })
+					t.Run("sweep/"+h.name+"/"+db.String(), func(t *testing.T) { sweep.Check(t, db) })
 				}
 			}
 		}

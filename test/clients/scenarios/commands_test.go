@@ -1,5 +1,3 @@
-//go:build !java
-
 package scenarios
 
 import (
@@ -15,33 +13,38 @@ import (
 func TestBlocksSucceedBesideEveryFenceCommand(t *testing.T) {
 	testkit.SkipIfShort(t, "starts a node and runs commands")
 	t.Parallel()
-	databases, endpoint := blocktest.CommandDatabases(t), clustertest.Single(t)
-	check := func(t *testing.T, find func(string) blocktest.Helper, kinds map[string]string) {
-		for name, kinds := range kinds {
-			for _, db := range databases {
-				if slices.Contains(strings.Fields(kinds), db.Kind) {
-					t.Run(name+"/"+db.String(), func(t *testing.T) { db.CheckBesideCommands(t, find(name), endpoint) })
-				}
-			}
-		}
+	type helper struct {
+		kinds string
+		on    func() blocktest.Helper // returns it for the next database
 	}
 	const all = "postgresql mysql sqlite"
-
-	t.Run("go", func(t *testing.T) { check(t, patientGoHelper, map[string]string{"sql": all, "pgx": "postgresql"}) })
-	if testkit.ByTier(t, true, true, false) {
-		return
+	helpers := map[string]helper{}
+	for name, kinds := range map[string]string{"sql": all, "pgx": "postgresql"} {
+		helpers[name] = helper{kinds, func() blocktest.Helper { return patientGoHelper(name) }}
 	}
-	t.Run("python", func(t *testing.T) {
-		runner := blocktest.Start(t, python, testkit.Path("clients/python/tests/blocks.py"))
-		check(t, runner.Helper, map[string]string{
+	addRunners := func(kinds map[string]string, command ...string) {
+		for name, kinds := range kinds {
+			runner := blocktest.Start(t, command...)
+			helpers[name] = helper{kinds, func() blocktest.Helper { return runner.Helper(name) }}
+		}
+	}
+	if testkit.Slow {
+		addRunners(map[string]string{
 			"session": all, "django": all, "psycopg": "postgresql", "asyncpg": "postgresql", "pymysql": "mysql", "sqlite3": "sqlite",
-		})
-	})
-	t.Run("typescript", func(t *testing.T) {
-		runner := blocktest.Start(t, "env", "PRISMA_MODULES="+nodeTools+"/prisma/node_modules",
-			"node", nodeScript(t, "blocks.js"), typeScriptPage)
-		check(t, runner.Helper, map[string]string{"pg": "postgresql", "mysql2": "mysql"})
-	})
+		}, python, testkit.Path("clients/python/tests/blocks.py"))
+		addRunners(map[string]string{"pg": "postgresql", "mysql2": "mysql"}, "node", nodeScript(t, "blocks.js"), typeScriptPage)
+	}
+
+	endpoint := clustertest.Single(t)
+	for _, db := range blocktest.CommandDatabases(t) {
+		its := map[string]blocktest.Helper{}
+		for name, h := range helpers {
+			if slices.Contains(strings.Fields(h.kinds), db.Kind) {
+				its[name] = h.on()
+			}
+		}
+		t.Run(db.String(), func(t *testing.T) { db.CheckBesideCommands(t, its, endpoint) })
+	}
 }
 
 // patientGoHelper sets the busy timeout that the manual requires on SQLite.

@@ -21,7 +21,7 @@ import (
 
 var (
 	kitSeed  = flag.Uint64("kit-seed", 1, "seed of TestKitsMatchANode")
-	kitSteps = flag.Int("kit-steps", 300, "operations of TestKitsMatchANode for each kit")
+	kitSteps = flag.Int("kit-steps", 0, "operations of TestKitsMatchANode for each kit; 0 means the tier's")
 )
 
 // TestKitsMatchANode sends the same random operations to each testing kit and, through the same language's client, to
@@ -49,7 +49,6 @@ func TestKitsMatchANode(t *testing.T) {
 		},
 	}
 	if javaCommand != nil {
-		clear(kits)
 		kits["java"] = func(t *testing.T) (perform, perform) {
 			node, kit := javaCommand(t, "Driver", "real"), javaCommand(t, "Driver", "testing")
 			return startDriver(t, c, node...), startDriver(t, c, kit...)
@@ -65,7 +64,7 @@ func TestKitsMatchANode(t *testing.T) {
 				kit:  side{perform: kit, numbers: map[int64]int{}, firsts: map[string]int64{}},
 			}
 			operations := []func(){d.hold, d.hold, d.hold, d.leave, d.leave, d.revoke, d.takeOver, d.next, d.unusualHold, d.reserve}
-			for range *kitSteps {
+			for range cmp.Or(*kitSteps, testkit.ByTier(t, 100, 100, 300)) {
 				pick(d.rand, operations...)()
 			}
 			for d.unusual != 0 { // the rest of the list

@@ -79,7 +79,6 @@ func eachDriver(t *testing.T, test func(driver)) {
 				return startDriver(t, c, javaCommand(t, "Driver", mode)...)
 			})
 		}
-		return
 	}
 	each("go", func(t *testing.T) func(instruction) string { return newGoDriver(t, c.admin).perform })
 	each("go-testing", func(t *testing.T) func(instruction) string { return newGoDriver(t, clienttest.New(t)).perform })

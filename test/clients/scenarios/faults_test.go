@@ -31,7 +31,6 @@ func eachRealDriver(t *testing.T, c *cluster, timeout time.Duration, key string,
 		"typescript": func(t *testing.T) []string { return []string{"node", nodeScript(t, "driver.js"), "real", ms} },
 	}
 	if javaCommand != nil {
-		clear(commands)
 		commands["java"] = func(t *testing.T) []string { return javaCommand(t, "Driver", "real", ms) }
 	}
 	for name, command := range commands {

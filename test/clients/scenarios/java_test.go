@@ -1,4 +1,4 @@
-//go:build java
+//go:build slow
 
 package scenarios
 
@@ -10,6 +10,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/highwater/highwater/internal/testkit"
 )
@@ -17,7 +18,7 @@ import (
 // compileJava builds a copy, so that another Maven run cannot replace the classes of a running worker.
 var compileJava = sync.OnceValues(func() ([]byte, error) {
 	const script = `tar -cC "$1" --exclude target java | tar -xC "$0" && cd "$0/java" &&
-		mvn -B -q -pl highwater-testing -am test-compile dependency:build-classpath -Dmdep.outputFile=target/classpath`
+		MAVEN_OPTS='-XX:+UseSerialGC -XX:TieredStopAtLevel=1' mvn -B -q -pl highwater-testing -am test-compile dependency:build-classpath -Dmdep.outputFile=target/classpath`
 	return exec.Command("sh", "-c", script, scratch, testkit.Path("clients")).CombinedOutput()
 })
 
@@ -46,7 +47,7 @@ func init() {
 
 func TestJavaClientThatReconnectsTooLateStepsDownAndIsFenced(t *testing.T) {
 	t.Parallel()
-	java, c := languages(t)[0], startCluster(t, 1)
+	java, c := language{"java", javaCommand(t, "Worker")}, startCluster(t, 1)
 	url, db := startPostgres(t)
 	_, err := db.Exec(payments)
 	must(t, err)
@@ -74,8 +75,10 @@ func TestJavaClientThatReconnectsTooLateStepsDownAndIsFenced(t *testing.T) {
 
 func TestJavaClientThatFreezesLeavesTheQueueAndReturns(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1)
-	waiters := c.enqueue("queue", job{}, c.via(0))
+	java, c := language{"java", javaCommand(t, "Worker")}, startCluster(t, 1)
+	c.take("queue", time.Hour)
+	waiters := workers{java.start(t, job{Resources: []string{"queue"}, WaitMS: patience.Milliseconds()}, c.via(0))}
+	c.awaitWaiters("queue", 1)
 	waiters.pause()
 	c.awaitWaiters("queue", 0)
 	waiters.signal(syscall.SIGCONT)

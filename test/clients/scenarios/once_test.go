@@ -93,18 +93,15 @@ func runNeedsANameAndAWait(d driver) {
 func TestRunOnceRecordsASuccessAfterAnOutage(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
-	commands := map[string][]string{}
+	testkit.Requires(t, python)
+	commands := map[string][]string{"typescript": {"node", nodeScript(t, "driver.js"), "real", "2000"}}
+	for _, mode := range []string{"blocking", "asyncio"} {
+		commands[mode] = []string{python, testkit.Path("clients/python/tests/driver.py"), mode, "2000"}
+	}
 	if javaCommand != nil {
 		commands["java"] = javaCommand(t, "Driver", "real", "2000")
-	} else {
-		testkit.Requires(t, python)
-		commands["typescript"] = []string{"node", nodeScript(t, "driver.js"), "real", "2000"}
-		for _, mode := range []string{"blocking", "asyncio"} {
-			commands[mode] = []string{python, testkit.Path("clients/python/tests/driver.py"), mode, "2000"}
-		}
-		commands = testkit.Cases(t, commands, "asyncio")
 	}
-	for name, args := range commands {
+	for name, args := range testkit.Cases(t, commands, "asyncio") {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			network := startRelay(t, c.Addr(0))

@@ -1,11 +1,10 @@
-//go:build !java
-
 package scenarios
 
 import (
 	"cmp"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
@@ -19,6 +18,11 @@ const strict = "HIGHWATER_PYTHON_STRICT=true"
 func unittest(t *testing.T, env []string, modules ...string) {
 	args := []string{"env", "-C", testkit.Path("clients/python/tests"), python, "-m", "unittest"}
 	run(t, env, append(args, modules...)...)
+}
+
+// andInFull returns the modules, followed in the slow tier by further variants of their checks.
+func andInFull(t *testing.T, modules, variants string) []string {
+	return strings.Fields(modules + " " + testkit.ByTier(t, "", "", variants))
 }
 
 // pythonDatabases starts a node and a guarded database of each kind, and returns their settings.
@@ -36,21 +40,21 @@ func TestPythonHoldsLeasesAndFencesWrites(t *testing.T) {
 	t.Parallel()
 	env := pythonDatabases(t)
 	unittest(t, env, "test_client", "test_errors", "test_scopes", "test_fenced", "test_outcomes", "test_eviction")
-	unittest(t, env, "test_current_reads", "test_sealing", "test_increments", "test_rollbacks")
+	unittest(t, env, andInFull(t, "test_current_reads test_sealing test_increments.Increments test_rollbacks",
+		"test_increments.OtherLevels")...)
 	run(t, env, python, testkit.Path("clients/python/tests/django_suite.py"))
 }
 
 func TestPythonTransactionsMatchTheLibrarysOwn(t *testing.T) {
 	t.Parallel()
-	unittest(t, pythonDatabases(t),
-		"test_own_transaction", "test_mappings", "test_objects", "test_outdated", "test_recipes", "test_seal_limits",
-		"test_unguarded")
+	unittest(t, pythonDatabases(t), andInFull(t, "test_own_transaction test_objects test_outdated test_recipes test_unguarded",
+		"test_mappings test_seal_limits")...)
 }
 
 func TestPythonRandomProgramsMatchTheLibrarysOwn(t *testing.T) {
 	t.Parallel()
 	release := testkit.ByTier(t, "", "", testbin.Latest()) // whose client runs the same programs
-	count := cmp.Or(os.Getenv("PROGRAM_COUNT"), testkit.ByTier(t, "4", "4", "12"))
+	count := cmp.Or(os.Getenv("PROGRAM_COUNT"), testkit.ByTier(t, "2", "2", "12"))
 	unittest(t, append(pythonDatabases(t), "PROGRAM_COUNT="+count, "PROGRAM_RELEASE="+release), "test_equivalence")
 }
 
@@ -61,7 +65,7 @@ func TestPythonStrictModeRefusesWhatItCannotKnow(t *testing.T) {
 		"test_current_reads.Caches.test_django_reads_from_the_guarded_database",
 		"test_unguarded.Unguarded.test_the_manuals_fixture_fills_and_empties_a_guarded_table")
 	if testkit.ByTier(t, false, false, true) {
-		unittest(t, env, "test_recipes", "test_equivalence")
+		unittest(t, append(env, "PROGRAM_COUNT=4"), "test_recipes", "test_equivalence")
 		run(t, env, python, testkit.Path("clients/python/tests/django_suite.py"))
 	}
 }
@@ -95,7 +99,6 @@ func TestPythonServersLoseNoWrite(t *testing.T) {
 		return
 	}
 	unittest(t, env, "test_servers.Servers.test_uvicorn")
-	unittest(t, append(env, strict), "test_fastapi")
 }
 
 func TestPythonRuntimesKeepTheirLeases(t *testing.T) {

@@ -60,18 +60,18 @@ func liveSequenceIsLeftAlone(d driver) {
 
 // realDrivers starts a driver of each real client. Their names can be part of a sequence's name.
 func realDrivers(t *testing.T, endpoint string) map[string]driver {
-	all, commands := map[string]driver{}, map[string][]string{}
+	testkit.Requires(t, python)
+	commands := map[string][]string{
+		"python":     {python, testkit.Path("clients/python/tests/driver.py"), "blocking"},
+		"typescript": {"node", nodeScript(t, "driver.js"), "real"},
+	}
 	if javaCommand != nil {
 		commands["java"] = javaCommand(t, "Driver", "real")
-	} else {
-		testkit.Requires(t, python)
-		commands["python"] = []string{python, testkit.Path("clients/python/tests/driver.py"), "blocking"}
-		commands["typescript"] = []string{"node", nodeScript(t, "driver.js"), "real"}
-		c, err := client.New(client.Config{Endpoints: []string{endpoint}, RetryFor: patience})
-		must(t, err)
-		t.Cleanup(func() { c.Close() })
-		all["go"] = driver{t: t, perform: newGoDriver(t, c).perform}
 	}
+	c, err := client.New(client.Config{Endpoints: []string{endpoint}, RetryFor: patience})
+	must(t, err)
+	t.Cleanup(func() { c.Close() })
+	all := map[string]driver{"go": {t: t, perform: newGoDriver(t, c).perform}}
 	for name, args := range commands {
 		all[name] = driver{t: t, perform: startDriverWith(t, endpoints(endpoint), args...)}
 	}

@@ -1,4 +1,4 @@
-//go:build slow && !java
+//go:build slow
 
 package scenarios
 

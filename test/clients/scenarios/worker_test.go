@@ -43,14 +43,10 @@ type language struct {
 	command []string
 }
 
-// javaCommand returns the command that runs Java's worker or driver. It is nil without the build tag "java". With that
-// tag, the scenarios test only Java.
+// javaCommand returns the command that runs Java's worker or driver. It is nil below the slow tier.
 var javaCommand func(t testing.TB, class string, args ...string) []string
 
 func languages(t testing.TB) []language {
-	if javaCommand != nil {
-		return []language{{"java", javaCommand(t, "Worker")}}
-	}
 	self, err := os.Executable()
 	must(t, err)
 	all := []language{{"go", []string{self, "worker"}}}
@@ -63,8 +59,14 @@ func languages(t testing.TB) []language {
 		language{"asyncio", []string{python, testkit.Path("clients/python/tests/worker.py"), "asyncio"}},
 		language{"typescript", []string{"node", nodeScript(t, "worker.js")}},
 	)
-	noFetch := language{"typescript-no-fetch", []string{"node", nodeScript(t, "worker.js"), "no-fetch"}}
-	return testkit.ByTier(t, all, all, append(all, noFetch, language{"go-socket", []string{"env", onSockets + "=1", self, "worker"}}))
+	if !testkit.Slow {
+		return all
+	}
+	return append(all,
+		language{"typescript-no-fetch", []string{"node", nodeScript(t, "worker.js"), "no-fetch"}},
+		language{"go-socket", []string{"env", onSockets + "=1", self, "worker"}},
+		language{"java", javaCommand(t, "Worker")},
+	)
 }
 
 func (l language) start(t testing.TB, j job, env ...string) *worker {

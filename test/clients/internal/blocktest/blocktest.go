@@ -5,7 +5,7 @@
 //   - An error that means a rollback means that nothing was saved.
 //   - The next write on the block's connection or pool is saved or fails, and saves nothing of a block that rolled back.
 //
-// Most bodies of [Check] break the manual's rules for a block. Those of [Sweep] keep them, and meet faults.
+// Most bodies of [Generated] break the manual's rules for a block. Those of [Sweep] keep them, and meet faults.
 package blocktest
 
 import (
@@ -60,26 +60,30 @@ type Report struct {
 	Write func(statement string) error
 }
 
-// Check runs the tier's [Database.Bodies] through a helper, except those with one of the steps that it lacks.
-func Check(t *testing.T, db *Database, helper Helper, lacks ...string) {
-	CheckExcept(t, db, helper, func(Result) bool { return false }, lacks...)
+// Generated tests a helper with [Database.Bodies].
+type Generated struct {
+	Helper Helper
+	Lacks  []string // the steps for which the library has no call
+	// IsLimit, if set, reports a documented limit of the helper, whose outcome is not judged.
+	IsLimit    func(Result) bool
+	IsThorough bool // see [Thorough]
 }
 
-// CheckExcept is [Check] for a helper with a documented limit, whose outcomes it does not judge.
-func CheckExcept(t *testing.T, db *Database, helper Helper, isLimit func(Result) bool, lacks ...string) {
-	if db.Kind == "postgresql" && !slices.Contains(lacks, "export") { // which a savepoint around the body would forbid
-		if r := Run(t, db, helper, []string{"export"}); r.Outcome != Success {
+// Check runs the bodies on one database.
+func (g Generated) Check(t *testing.T, db *Database) {
+	if db.Kind == "postgresql" && !slices.Contains(g.Lacks, "export") { // which a savepoint around the body would forbid
+		if r := Run(t, db, g.Helper, []string{"export"}); r.Outcome != Success {
 			t.Errorf("a block that exports its snapshot: got %+v, want success", r)
 		}
 	}
 	var deadEnds []string // prefixes whose last step fails, so that the rest of a body makes no difference
-	for _, body := range db.Bodies(t, lacks...) {
+	for _, body := range db.Bodies(t, g.IsThorough, g.Lacks...) {
 		text := strings.Join(body, " ")
 		if slices.ContainsFunc(deadEnds, func(prefix string) bool { return strings.HasPrefix(text, prefix) }) {
 			continue
 		}
-		r := Run(t, db, helper, body)
-		if err := Judge(r); err != nil && !isLimit(r) {
+		r := Run(t, db, g.Helper, body)
+		if err := Judge(r); err != nil && (g.IsLimit == nil || !g.IsLimit(r)) {
 			t.Errorf("%v: %+v", err, r)
 		}
 		if r.Failed {

@@ -31,31 +31,51 @@ var faults = []string{
 	"write truncate deadlock", "write timeout", "write stream", "stream write",
 }
 
-// Bodies returns the bodies of jobs and faults. The slow tier adds seeded random ones, and every sequence of up to
-// three steps. None has a step that is in without.
-func (db *Database) Bodies(t *testing.T, without ...string) (bodies [][]string) {
+// sampledBodies is how many generated bodies run on a database that is not a helper's [Thorough] one.
+const sampledBodies = 40
+
+// Thorough chooses the database on which a helper gets every case, by the seed of [testkit.Sample]. The others get a
+// sample. t is a test of that helper alone.
+func Thorough(t *testing.T, all []*Database) []*Database { return testkit.Sample(t, 1, all) }
+
+// Bodies returns the bodies of jobs and faults. The slow tier adds generated ones: all if isThorough, and otherwise a
+// sample. None has a step that is in without.
+func (db *Database) Bodies(t *testing.T, isThorough bool, without ...string) [][]string {
 	if db.Kind == "sqlite" { // which has one writer at a time
 		without = append(slices.Clone(without), "deadlock")
 	}
-	excluded := func(step string) bool { return slices.Contains(without, step) }
-	steps := slices.DeleteFunc(slices.Clone(steps), excluded)
-	var extend func(body []string, more int)
-	extend = func(body []string, more int) {
-		bodies = append(bodies, body)
-		if more > 0 {
-			bodies = append(bodies, append(slices.Clone(body), "raise"))
-			for _, step := range steps {
-				extend(append(slices.Clone(body), step), more-1)
-			}
+	excluded := oneOf(without...)
+	bodies := [][]string{nil}
+	if testkit.Slow {
+		more := generate(slices.DeleteFunc(slices.Clone(steps), excluded))
+		if !isThorough {
+			more = testkit.Sample(t, sampledBodies, more)
 		}
+		bodies = append(bodies, more...)
 	}
-	extend(nil, testkit.ByTier(t, 0, 0, 3))
 	for _, job := range slices.Concat(testkit.First(t, 6, jobs), testkit.First(t, 3, faults)) {
 		bodies = append(bodies, strings.Fields(job))
 	}
+	return slices.DeleteFunc(bodies, func(body []string) bool { return slices.ContainsFunc(body, excluded) })
+}
+
+// generate returns every sequence of one to three steps, and 100 longer random ones.
+func generate(steps []string) (bodies [][]string) {
+	var extend func(body []string, more int)
+	extend = func(body []string, more int) {
+		bodies = append(bodies, append(slices.Clone(body), "raise"))
+		for _, step := range steps {
+			longer := append(slices.Clone(body), step)
+			bodies = append(bodies, longer)
+			if more > 1 {
+				extend(longer, more-1)
+			}
+		}
+	}
+	extend(nil, 3)
 	random := rand.New(rand.NewPCG(*seed, 0))
-	weighted := append(steps, "write", "write")
-	for range testkit.ByTier(t, 0, 0, 100) {
+	weighted := append(slices.Clone(steps), "write", "write")
+	for range 100 {
 		body := make([]string, 4+random.IntN(4))
 		for i := range body {
 			body[i] = weighted[random.IntN(len(weighted))]
@@ -65,5 +85,5 @@ func (db *Database) Bodies(t *testing.T, without ...string) (bodies [][]string) 
 		}
 		bodies = append(bodies, body)
 	}
-	return slices.DeleteFunc(bodies, func(body []string) bool { return slices.ContainsFunc(body, excluded) })
+	return bodies
 }

@@ -1,7 +1,6 @@
 package blocktest
 
 import (
-	"context"
 	"crypto/rand"
 	"fmt"
 	"os"
@@ -9,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -31,58 +31,93 @@ func CommandDatabases(t *testing.T) []*Database {
 	return all
 }
 
-// CheckBesideCommands runs blocks through a helper while each fence command runs once. Every command and every block
-// must succeed. endpoint is a cluster's.
-func (db *Database) CheckBesideCommands(t *testing.T, helper Helper, endpoint string) {
-	dir, worker := t.TempDir(), "w"+rand.Text()[:8]
-	binary, commands := testbin.Current(t), db.commands(dir, endpoint, worker)
-	oldMark := db.addOldMark(t, "old/"+worker)
-	ctx, cancel := context.WithCancel(t.Context())
-	running := make(chan string)
-	defer func() {
-		cancel()
-		for range running {
+// CheckBesideCommands runs each fence command once, while all of the named helpers run blocks. Every command and every
+// block must succeed. No two helpers may share a [Runner]. endpoint is a cluster's.
+func (db *Database) CheckBesideCommands(t *testing.T, helpers map[string]Helper, endpoint string) {
+	dir, id := t.TempDir(), rand.Text()[:8]
+	oldMark := db.addOldMark(t, "old/"+id)
+	var writers sync.WaitGroup
+	var listeners []chan string
+	for name, helper := range helpers {
+		running := make(chan string)
+		listeners = append(listeners, running)
+		w := writer{helper: helper, dir: dir, id: fmt.Sprint(id, len(listeners)), rest: 2}
+		if db.Kind == "sqlite" { // which has no queue, so writers that never all pause starve the command
+			w.rest *= time.Duration(len(helpers))
 		}
-	}()
-	go func() {
-		defer close(running)
-		for _, args := range commands {
-			running <- strings.Join(args, " ")
-			cmd := exec.CommandContext(ctx, binary, args...)
-			cmd.Env = []string{"HOME=" + dir, "PATH=" + os.Getenv("PATH")}
-			if out, err := cmd.CombinedOutput(); err != nil && ctx.Err() == nil {
-				t.Errorf("%s: %v\n%s", cmd, err, out)
+		writers.Go(func() {
+			t.Run(name, func(t *testing.T) { w.run(t, db, running) })
+			_ = w.reportTraced() // after a failure, the trace must end too
+			for range running {
 			}
+		})
+	}
+	for _, args := range db.commands(dir, endpoint, id, len(helpers)) {
+		for _, running := range listeners {
+			running <- strings.Join(args, " ")
 		}
-	}()
-
-	saved := 0
-	for command, more, n := <-running, true, 0; more; n++ {
-		began := time.Now()
-		_, notTraced := os.Stat(filepath.Join(dir, "tracing"))
-		if r := db.writeOnce(t, helper, fmt.Sprintf("%s/%d", worker, n), n > 0); r.Outcome == Success {
-			saved++
-		} else {
-			t.Fatalf("a block beside highwater %s: got %s, want success", command, r.Detail)
-		}
-		if notTraced == nil {
-			testkit.Must(t, os.WriteFile(filepath.Join(dir, "written"), nil, 0o600))
-		}
-		select {
-		case command, more = <-running:
-		case <-time.After(2 * time.Since(began)): // SQLite has no queue, so a worker that never pauses starves the command
+		cmd := exec.CommandContext(t.Context(), testbin.Current(t), args...)
+		cmd.Env = []string{"HOME=" + dir, "PATH=" + os.Getenv("PATH")}
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Errorf("%s: %v\n%s", cmd, err, out)
 		}
 	}
+	for _, running := range listeners {
+		close(running)
+	}
+	writers.Wait()
 	var rows int
-	testkit.Must(t, db.admin.QueryRow("SELECT count(*) FROM items WHERE name LIKE '"+worker+"/%'").Scan(&rows))
-	if rows != saved {
-		t.Errorf("%d blocks succeeded and saved %d rows, want one each", saved, rows)
-	}
 	testkit.Must(t, db.admin.QueryRow("SELECT count(*) FROM "+oldMark).Scan(&rows))
 	if rows != 0 {
 		t.Error("fence prune has left the old mark, want it removed")
 	}
+}
+
+// writer runs blocks through one helper, concurrently with the commands.
+type writer struct {
+	helper  Helper
+	dir, id string
+	rest    time.Duration // the pause after a block, as a multiple of its duration
+}
+
+// run receives each command as it starts, and returns when the channel is closed.
+func (w writer) run(t *testing.T, db *Database, running <-chan string) {
+	saved := 0
+	command, more := <-running
+	for n := 0; more; n++ {
+		began := time.Now()
+		_, notTraced := os.Stat(filepath.Join(w.dir, "tracing"))
+		switch r := db.writeOnce(t, w.helper, fmt.Sprintf("%s/%d", w.id, n), n > 0); {
+		case r.Outcome == Success:
+			saved++
+		case !db.deadlockedWithRaise(command, r):
+			t.Fatalf("a block beside highwater %s: got %s, want success", command, r.Detail)
+		}
+		if notTraced == nil {
+			testkit.Must(t, w.reportTraced())
+		}
+		select {
+		case command, more = <-running:
+		case <-time.After(w.rest * time.Since(began)):
+		}
+	}
+	var rows int
+	testkit.Must(t, db.admin.QueryRow("SELECT count(*) FROM items WHERE name LIKE '"+w.id+"/%'").Scan(&rows))
+	if rows != saved {
+		t.Errorf("%d blocks succeeded and saved %d rows, want one each", saved, rows)
+	}
 	t.Logf("%d blocks ran", saved)
+}
+
+// deadlockedWithRaise reports a limit that docs/guards/recovery.md documents. A first claim locks its mark and then the
+// minimum mark, and raising all marks locks them in the other order.
+func (db *Database) deadlockedWithRaise(command string, r Report) bool {
+	raisesAll := strings.HasPrefix(command, "fence raise ") && !strings.Contains(command, "--resource")
+	return db.Kind == "mysql" && raisesAll && r.Outcome == RolledBack && strings.Contains(r.Detail, "Deadlock found")
+}
+
+func (w writer) reportTraced() error {
+	return os.WriteFile(filepath.Join(w.dir, "written-"+w.id), nil, 0o600)
 }
 
 // oldToken stays above the minimum mark that each prune leaves, and far below the helpers' tokens.
@@ -116,11 +151,12 @@ func (db *Database) writeOnce(t *testing.T, helper Helper, resource string, cont
 	return r
 }
 
-// commands lists the arguments of each command. The trace lasts from the file "tracing" in dir until "written" exists.
+// commands lists the arguments of each command. The trace lasts from the file "tracing" in dir until each writer has added
+// a file "written-ID".
 //
 // Most helpers' tokens are made up, and a high minimum mark would rightly reject them. So the prune finds only the mark of
 // addOldMark old enough, and only an unrelated mark is raised above 1.
-func (db *Database) commands(dir, endpoint, worker string) [][]string {
+func (db *Database) commands(dir, endpoint, id string, writers int) [][]string {
 	target := db.target()
 	guard, options, reconfigured := []string{"--cooperative"}, []string{}, []string{}
 	if db.Guard == "enforcing" {
@@ -129,7 +165,7 @@ func (db *Database) commands(dir, endpoint, worker string) [][]string {
 	fence := func(command string, flags ...string) []string {
 		return append([]string{"fence", command, target}, flags...)
 	}
-	install, unrelated := fence("install", slices.Concat(guard, options)...), "unrelated/"+worker
+	install, unrelated := fence("install", slices.Concat(guard, options)...), "unrelated/"+id
 	prune := fence("prune", "--endpoints", endpoint, "--only-cluster")
 	if db.Kind == "mysql" { // whose marks belong to the server
 		prune[2] = strings.Replace(target, "/"+db.Name+"?", "/?", 1)
@@ -141,7 +177,8 @@ func (db *Database) commands(dir, endpoint, worker string) [][]string {
 		fence("verify", "--static"),
 		fence("verify", "--dev"),
 		fence("trace", "--yes", "--ignore", "later", "--",
-			"sh", "-c", `cd "$0"; touch tracing; until [ -e written ]; do sleep 0.05; done`, dir),
+			"sh", "-c", `cd "$0"; n=$1; touch tracing; until set -- written-*; [ -e "$1" ] && [ $# = "$n" ]; do sleep 0.05; done`,
+			dir, fmt.Sprint(writers)),
 		install,
 		slices.Concat(install, reconfigured),
 		fence("uninstall", guard...),
