@@ -61,9 +61,9 @@ func TestPythonRandomProgramsMatchTheLibrarysOwn(t *testing.T) {
 func TestPythonStrictModeRefusesWhatItCannotKnow(t *testing.T) {
 	t.Parallel()
 	env := append(pythonDatabases(t), strict)
-	unittest(t, env, "test_strict", "test_libraries.Fixture", "test_libraries.Page",
-		"test_current_reads.Caches.test_django_reads_from_the_guarded_database",
-		"test_unguarded.Unguarded.test_the_manuals_fixture_fills_and_empties_a_guarded_table")
+	unittest(t, env, andInFull(t, "test_strict", `test_libraries.Fixture test_libraries.Page
+		test_current_reads.Caches.test_django_reads_from_the_guarded_database
+		test_unguarded.Unguarded.test_the_manuals_fixture_fills_and_empties_a_guarded_table`)...)
 	if testkit.ByTier(t, false, false, true) {
 		unittest(t, append(env, "PROGRAM_COUNT=4"), "test_recipes", "test_equivalence")
 		run(t, env, python, testkit.Path("clients/python/tests/django_suite.py"))
