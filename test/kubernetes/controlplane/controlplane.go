@@ -1,7 +1,7 @@
 // Package controlplane runs a real Kubernetes control plane, for tests. It starts no nodes.
 //
-// By default, it listens on loopback, and its first use compiles Kubernetes, which takes about 15 minutes of CPU time.
-// Tests that call Start therefore carry the build tag kubernetes. They need Linux and a checkout of this repository.
+// By default, it listens on loopback. It needs Linux, and programs that scripts/install-test-tools does not install for
+// CI, so tests that call Start carry the build tag kubernetes.
 package controlplane
 
 import (
@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -25,11 +26,13 @@ type Options struct {
 	APIServers int
 	// Controllers adds the controller manager.
 	Controllers bool
-	// Bin is a directory with the programs. By default, they are compiled.
+	// Bin is a directory with the programs. The default has the version that test/kubernetes/tools pins.
 	Bin string
 	// NodeAddress is an IP address of this machine that kubelets can reach. If it is set, the API servers listen there,
 	// and the scheduler and all controllers run.
 	NodeAddress string
+	// ControllerFlags are added to those of the controller manager.
+	ControllerFlags []string
 }
 
 // ServiceRange has the addresses of Services.
@@ -65,10 +68,7 @@ type Server struct {
 // their logs are printed.
 func Start(t testing.TB, options Options) *Plane {
 	t.Helper()
-	p := &Plane{Bin: options.Bin, dir: t.TempDir(), ip: cmp.Or(options.NodeAddress, "127.0.0.1")}
-	if p.Bin == "" {
-		p.Bin = build(t, options.Controllers)
-	}
+	p := &Plane{Bin: cmp.Or(options.Bin, "/var/cache/highwater/control-plane"), dir: t.TempDir(), ip: cmp.Or(options.NodeAddress, "127.0.0.1")}
 	p.CAFile = p.file("ca.crt")
 	p.writeCredentials(t)
 	etcd := p.startEtcd(t)
@@ -78,6 +78,7 @@ func Start(t testing.TB, options Options) *Plane {
 		controllers, serverFlags = "*", []string{
 			"--kubelet-preferred-address-types=InternalIP",
 			"--enable-admission-plugins=OwnerReferencesPermissionEnforcement", // as on OpenShift
+			"--feature-gates=SizeBasedListCostEstimate=false",                 // it keeps asking an etcd 3.4 for what that cannot tell
 		}
 	}
 	for range max(options.APIServers, 1) {
@@ -88,7 +89,7 @@ func Start(t testing.TB, options Options) *Plane {
 		p.start(t, "kube-scheduler", append(p.componentFlags(), "--pod-max-in-unschedulable-pods-duration=5s")...)
 	}
 	if options.Controllers || options.NodeAddress != "" {
-		p.startControllers(t, controllers)
+		p.startControllers(t, append([]string{"--controllers=" + controllers}, options.ControllerFlags...))
 	}
 	return p
 }
@@ -131,9 +132,9 @@ func (p *Plane) componentFlags() []string {
 	return []string{"--kubeconfig=" + p.Servers[0].Kubeconfig, "--leader-elect=false", "--secure-port=0"}
 }
 
-func (p *Plane) startControllers(t testing.TB, controllers string) {
+func (p *Plane) startControllers(t testing.TB, flags []string) {
 	s := p.Servers[0]
-	manager := p.start(t, "kube-controller-manager", append(p.componentFlags(), "--controllers="+controllers,
+	manager := p.start(t, "kube-controller-manager", append(slices.Concat(p.componentFlags(), flags),
 		"--root-ca-file="+p.CAFile, "--service-account-private-key-file="+p.file("tokens.key"),
 		"--flex-volume-plugin-dir="+p.file("flex"),
 	)...)
@@ -168,5 +169,5 @@ func (p *Plane) kubectl(t testing.TB, input string, args ...string) string {
 	cmd := Command(filepath.Join(p.Bin, "kubectl"), args...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+p.Servers[0].Kubeconfig, "KUBECACHEDIR="+p.file("cache"))
 	cmd.Stdin = strings.NewReader(input)
-	return output(t, cmd)
+	return strings.TrimSpace(testkit.Run(t, cmd))
 }

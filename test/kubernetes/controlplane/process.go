@@ -5,33 +5,17 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-// build compiles those of the programs that are not cached, and returns their directory.
-func build(t testing.TB, controllers bool) string {
-	t.Helper()
-	programs := []string{"etcd", "kube-apiserver", "kubectl"}
-	if controllers {
-		programs = append(programs, "kube-controller-manager")
-	}
-	return output(t, Command(testkit.Path("test/kubernetes/tools/build"), programs...))
-}
-
 // Command is like exec.Command, but the process is killed if the test binary exits, for example after a timeout.
 func Command(program string, args ...string) *exec.Cmd {
 	cmd := exec.Command(program, args...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	return cmd
-}
-
-func output(t testing.TB, cmd *exec.Cmd) string {
-	t.Helper()
-	return strings.TrimSpace(testkit.Run(t, cmd))
 }
 
 // start runs a component until the test ends. It is then killed: the data is disposable, and a graceful shutdown takes

@@ -29,13 +29,9 @@ func await[T any](t testing.TB, what string, c <-chan T) T {
 	}
 }
 
-// gcflags are those of the control plane's build, whose compiled packages are then reused.
-var gcflags = []string{"-gcflags=all=-N -l -dwarf=false", "-gcflags=std="}
-
 func build(t *testing.T, dir, pkg string) string {
 	binary := filepath.Join(t.TempDir(), "program")
-	args := append([]string{"build", "-C", dir, "-buildvcs=false", "-ldflags=-s -w", "-o", binary}, gcflags...)
-	testkit.Run(t, exec.Command("go", append(args, pkg)...))
+	testkit.Run(t, exec.Command("go", "build", "-C", dir, "-buildvcs=false", "-ldflags=-s -w", "-o", binary, pkg))
 	return binary
 }
 

@@ -50,7 +50,7 @@ func main() {
 `), 0o644))
 	run("go", "mod", "init", "example.com/widgets")
 	run("go", "get", module+"/kube@"+commit)
-	run("go", append(append([]string{"build", "-buildvcs=false", "-ldflags=-s -w"}, gcflags...), ".")...)
+	run("go", "build", "-buildvcs=false", "-ldflags=-s -w", ".")
 	if got := run("./widgets"); got != "controllers/widgets <nil>" {
 		t.Errorf("the program printed %q", got)
 	}

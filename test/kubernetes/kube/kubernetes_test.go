@@ -34,6 +34,7 @@ type siteTest struct {
 
 // runOnSites shares one control plane among the tests, each of which has a namespace and a guard of its own.
 func runOnSites(t *testing.T, options controlplane.Options, tests []siteTest) {
+	t.Parallel()
 	plane := controlplane.Start(t, options)
 	hw := startHighwater(t, 1)
 	plane.Apply(t, widgetDefinition)
