@@ -16,7 +16,7 @@ import (
 )
 
 func TestManualsAdditionsFitTheChart(t *testing.T) {
-	c := install(t, options{images: []nodes.Image{
+	c := install(t, options{defaultDelays: true, images: []nodes.Image{
 		nodes.ImageOf(t, "rclone/rclone:1.68", rclone, nodes.ImageConfig{Entrypoint: []string{"/bin/rclone"}}),
 	}})
 	step(t, "RestrictTheClusterPort", func(t *testing.T) { restrictTheClusterPort(t, c) })

@@ -31,7 +31,7 @@ func (c *cluster) application(t *testing.T, sequence string) *application {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() {
-		for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+		for ; ctx.Err() == nil; time.Sleep(250 * time.Millisecond) {
 			var got struct{ First int64 }
 			err := c.request(key, "PUT", url, `{"start":1}`, nil)
 			if err == nil || strings.HasPrefix(err.Error(), "409") || strings.HasPrefix(err.Error(), "400") { // it exists

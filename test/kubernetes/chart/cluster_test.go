@@ -36,6 +36,7 @@ type cluster struct {
 	home   string
 	binary string
 	env    []string
+	helm3  bool
 
 	// These are set by connect.
 	client *http.Client
@@ -50,19 +51,21 @@ const endpoint = "https://highwater.default.svc:8400"
 const helm3 = "/var/cache/highwater/helm3/bin"
 
 type options struct {
-	helm3  bool
-	images []nodes.Image // besides the current one
+	helm3         bool
+	images        []nodes.Image // besides the current one
+	defaultDelays bool          // see nodes.Options
 }
 
 func newCluster(t *testing.T, o options) *cluster {
-	c := &cluster{home: t.TempDir(), binary: testbin.Current(t)}
-	c.Cluster = nodes.Start(t, append(o.images, currentImage())...)
+	c := &cluster{home: t.TempDir(), binary: testbin.Current(t), helm3: o.helm3}
+	c.Cluster = nodes.Start(t, nodes.Options{Images: append(o.images, currentImage()), DefaultDelays: o.defaultDelays})
 	c.Kubectl(t, "label", "namespace", "default", "pod-security.kubernetes.io/enforce=restricted")
 	path := []string{filepath.Dir(c.binary), nodes.Bin, os.Getenv("PATH")}
 	if o.helm3 {
 		path = slices.Insert(path, 0, helm3)
 	}
-	c.env = []string{"HOME=" + c.home, "KUBECONFIG=" + c.Servers[0].Kubeconfig, "PATH=" + strings.Join(path, ":")}
+	c.env = []string{"HOME=" + c.home, "KUBECONFIG=" + c.Servers[0].Kubeconfig, "PATH=" + strings.Join(path, ":"),
+		nodes.OneThread, "GOGC=1000"} // thousands of runs of kubectl cost a third less with these
 	t.Cleanup(func() {
 		if t.Failed() {
 			c.try(t, "set +e; kubectl get nodes,pods,jobs,pvc -A -o wide; helm history highwater; kubectl events --types=Warning | tail")
@@ -222,10 +225,22 @@ func readySince(pod *corev1.Pod) time.Time {
 	return time.Time{}
 }
 
+// poll is for checks that cost the API server or a node more than they should spend ten times a second.
+func poll(t *testing.T, what string, check func() error) {
+	t.Helper()
+	testkit.Within(t, patience, what, func() error {
+		err := check()
+		if err != nil {
+			time.Sleep(time.Second / 2)
+		}
+		return err
+	})
+}
+
 // awaitVoters waits until there are n pods, all are ready, and they are exactly the healthy voters.
 func (c *cluster) awaitVoters(t *testing.T, n int) {
 	t.Helper()
-	testkit.Within(t, patience, "the voters", func() error {
+	poll(t, "the voters", func() error {
 		members, err := c.members()
 		pods := c.pods(t)
 		if err != nil || len(members) != n || len(pods) != n {
@@ -243,7 +258,7 @@ func (c *cluster) awaitVoters(t *testing.T, n int) {
 // awaitDown waits until Kubernetes reports that a pod is not ready.
 func (c *cluster) awaitDown(t *testing.T, name string) {
 	t.Helper()
-	testkit.Within(t, patience, "the pod to be down", func() error {
+	poll(t, "the pod to be down", func() error {
 		if pod := c.pods(t)[name]; pod == nil || pod.DeletionTimestamp != nil || ready(pod) {
 			return fmt.Errorf("%s is ready or being replaced", name)
 		}
@@ -298,8 +313,8 @@ func (c *cluster) loseVolumes(t *testing.T, pods ...string) {
 	}
 }
 
-// awaitEveryPod waits until a request with an API key has the wanted status at every node. A kubelet takes a minute or two to
-// update a Secret.
+// awaitEveryPod waits until a request with an API key has the wanted status at every node. A kubelet updates a Secret only
+// periodically.
 func (c *cluster) awaitEveryPod(t *testing.T, key, path string, want int) {
 	t.Helper()
 	for name, pod := range c.pods(t) {
@@ -335,6 +350,18 @@ func (c *cluster) revision(t *testing.T) (number int, status string) {
 	}
 	must(t, json.Unmarshal([]byte(c.sh(t, "helm history highwater --max 1 --output json")), &history))
 	return history[0].Revision, history[0].Status
+}
+
+type procedure struct {
+	name string
+	run  func(*testing.T, *cluster)
+}
+
+// follow runs each procedure as a step.
+func (c *cluster) follow(t *testing.T, procedures []procedure) {
+	for _, p := range procedures {
+		step(t, p.name, func(t *testing.T) { p.run(t, c) })
+	}
 }
 
 // step runs a subtest. Later steps need the cluster in working order, so a failure ends the test.

@@ -98,8 +98,7 @@ func TestRecoveryKeepsWhatOnlyMemoryHas(t *testing.T) {
 	}
 }
 
-func TestRecoveryWithoutPauseWarnsAndServes(t *testing.T) {
-	c := install(t, options{})
+func recoverWithoutPause(t *testing.T, c *cluster) {
 	w := c.witness(t)
 	c.loseQuorum(t)
 	output := c.sh(t, "deploy/helm/recover highwater default --no-pause --yes")
@@ -107,14 +106,7 @@ func TestRecoveryWithoutPauseWarnsAndServes(t *testing.T) {
 		t.Fatal("the plan does not warn of the missing pause")
 	}
 	w.awaitProgress(t)
-
-	step(t, "HelmStillOwnsTheRelease", func(t *testing.T) {
-		c.awaitVoters(t, 3)
-		c.underLoad(t, func() {
-			c.sh(t, manual(t, "Scale", 2)[0])
-			c.awaitVoters(t, 5)
-		})
-	})
+	c.awaitVoters(t, 3)
 }
 
 // survive causes a disaster under load, and recovers from it. Afterwards, the old holder must know that its lease has
@@ -136,7 +128,7 @@ func (c *cluster) survive(t *testing.T, disaster func(), remedy func(*applicatio
 
 // Kubernetes counts the pod of a dead machine as ready for about a minute.
 func TestRecoveryJustAfterMachinesHaveDied(t *testing.T) {
-	c := install(t, options{})
+	c := install(t, options{defaultDelays: true})
 	w := c.witness(t)
 	c.loseVolumes(t, "highwater-0", "highwater-1")
 	if pods := c.pods(t); !ready(pods["highwater-0"]) || !ready(pods["highwater-1"]) {

@@ -130,7 +130,9 @@ func (c *cluster) syncLikeArgoCD(t *testing.T) string {
 	objects := strings.Split(c.sh(t, helmTemplate+" --show-only templates/hooks.yaml"), "\n---\n")
 	hook := func(name string) string {
 		c.Apply(t, objects[slices.IndexFunc(objects, func(o string) bool { return strings.Contains(o, "helm.sh/hook: "+name) })])
-		return c.sh(t, fmt.Sprintf("job=job/highwater-%s; kubectl wait $job --for=condition=Complete --timeout=3m; kubectl logs $job; kubectl delete $job", name))
+		// An earlier attempt can fail, if DNS has cached that the new pods do not exist.
+		return c.sh(t, fmt.Sprintf(`job=highwater-%s; kubectl wait job/$job --for=condition=Complete --timeout=5m
+			kubectl logs "$(kubectl get pods -l job-name=$job --field-selector status.phase=Succeeded -o name)"; kubectl delete job $job`, name))
 	}
 	log := hook("pre-upgrade")
 	c.sh(t, helmTemplate+" --no-hooks | kubectl apply --filename -")
@@ -173,7 +175,7 @@ func (c *cluster) awaitEmptyPods(t *testing.T) {
 func (c *cluster) awaitRecord(t *testing.T) {
 	t.Helper()
 	want := strings.Fields(c.sh(t, "kubectl get statefulset/highwater pvc/data-highwater-{0,1,2} -o 'jsonpath={.items[*].metadata.uid}'"))
-	testkit.Within(t, patience, "the record", func() error {
+	poll(t, "the record", func() error {
 		var record corev1.ConfigMap
 		err := c.Get("/api/v1/namespaces/default/configmaps/highwater-formed", &record)
 		var owners []string
@@ -192,7 +194,7 @@ func (c *cluster) awaitWarning(t *testing.T, want bool) {
 	t.Helper()
 	metric := map[bool]string{false: "\nhighwater_formed_unrecorded 0\n", true: "\nhighwater_formed_unrecorded 1\n"}[want]
 	key := c.sh(t, "cat ~/highwater-secrets/keys/metrics 2> /dev/null")
-	testkit.Within(t, patience, "the warning", func() error {
+	poll(t, "the warning", func() error {
 		for name, pod := range c.pods(t) {
 			if text, err := c.send(key, "GET", podURL(pod)+"/metrics", ""); !strings.Contains(string(text), metric) {
 				return fmt.Errorf("the metrics of %s lack %q; error %v", name, metric, err)

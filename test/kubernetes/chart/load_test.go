@@ -3,18 +3,21 @@
 package chart
 
 import (
-	"bytes"
+	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
+	"math/rand/v2"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/chaos"
 	"github.com/highwater/highwater/internal/testkit"
 )
 
@@ -31,7 +34,7 @@ func awaitExit(t *testing.T, p *testkit.Process, want int) {
 	}
 }
 
-// holder is highwater lock, which renews a lease with the default TTL.
+// holder is highwater lock, which renews a lease. Without flags, that has the default TTL.
 type holder struct {
 	*testkit.Process
 	holding string // its command runs while this file exists
@@ -39,11 +42,11 @@ type holder struct {
 
 var holders atomic.Int64
 
-func (c *cluster) hold(t *testing.T) holder {
+func (c *cluster) hold(t *testing.T, flags ...string) holder {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "holding")
-	h := holder{start(t, c.highwater("lock", fmt.Sprintf("held/%d", holders.Add(1)), "--",
-		"sh", "-c", `touch "$1"; while [ -e "$1" ]; do sleep 1; done`, "sh", file)), file}
+	job := []string{"--", "sh", "-c", `touch "$1"; while [ -e "$1" ]; do sleep 1; done`, "sh", file}
+	h := holder{start(t, c.highwater(slices.Concat([]string{"lock", fmt.Sprintf("held/%d", holders.Add(1))}, flags, job)...)), file}
 	testkit.Within(t, patience, "the holder", func() error {
 		_, err := os.Stat(file)
 		return err
@@ -64,23 +67,36 @@ func (h holder) lost(t *testing.T) {
 	awaitExit(t, h.Process, 76)
 }
 
-// chaos starts the chaos workload, and returns a function that stops it and checks its history.
+// chaos starts the workload of highwater chaos, and returns a function that stops it and checks its history. Its clients
+// pause ten times longer than that command's, whose requests would cost more CPU time than the rest of the cluster.
 func (c *cluster) chaos(t *testing.T) (check func()) {
-	cmd := c.highwater("chaos", "--json", "--duration=1h", "--clients=2",
-		"--workloads=leases,retries", "--dir="+filepath.Join(t.ArtifactDir(), fmt.Sprint("chaos-", time.Now().UnixNano())))
-	var stdout bytes.Buffer
-	cmd.Stdout = &stdout
-	p := start(t, cmd)
+	load := chaos.Load{
+		Clients: 2, Endpoints: func() []string { return []string{endpoint} }, Workloads: []string{"leases", "retries"},
+		Shared: 3, TTL: 2 * time.Second, Timeout: 3 * time.Second, Pause: 100 * time.Millisecond, Seed: rand.Uint64(),
+		Prefix: fmt.Sprintf("chaos/%08x/", rand.Uint32()), APIKey: c.key, TLS: c.client.Transport.(*http.Transport).TLSClientConfig.Clone(),
+	}
+	history := chaos.NewHistory()
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { load.Run(ctx, history) })
+	t.Cleanup(running.Wait)
+	testkit.Within(t, patience, "the chaos workload", func() error {
+		if n := history.Succeeded(); n < 50 {
+			return fmt.Errorf("only %d requests have succeeded", n)
+		}
+		return nil
+	})
 	return func() {
 		t.Helper()
-		p.Signal(t, os.Interrupt)
-		awaitExit(t, p, 0)
-		var summary struct{ Operations, Grants, Unknown int }
-		must(t, json.Unmarshal(stdout.Bytes(), &summary))
-		if summary.Grants == 0 {
-			t.Fatal("the chaos workload was granted no lease")
+		cancel()
+		running.Wait()
+		records := history.Records()
+		slices.SortStableFunc(records, func(a, b chaos.Record) int { return cmp.Compare(a.Return, b.Return) })
+		must(t, chaos.SaveRecords(filepath.Join(t.ArtifactDir(), "history.jsonl"), records))
+		for _, violation := range chaos.Check(records, chaos.Rules{Least: chaos.Least{chaos.OpAcquire: 1}, Late: 2 * time.Second}) {
+			t.Error(violation)
 		}
-		t.Logf("chaos found no violation: %+v", summary)
+		t.Logf("chaos checked %d records", len(records))
 	}
 }
 
@@ -130,10 +146,10 @@ func (w *witness) awaitProgress(t *testing.T) {
 }
 
 // underLoad runs do while clients work. No token may repeat, and two renewing holders must keep their leases.
-func (c *cluster) underLoad(t *testing.T, do func()) {
+func (c *cluster) underLoad(t *testing.T, do func(), holderFlags ...string) {
 	t.Helper()
 	checkChaos := c.chaos(t)
-	w, first, second := c.witness(t), c.hold(t), c.hold(t)
+	w, first, second := c.witness(t), c.hold(t, holderFlags...), c.hold(t, holderFlags...)
 	do()
 	w.awaitProgress(t)
 	first.kept(t)

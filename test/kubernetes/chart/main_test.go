@@ -26,7 +26,9 @@ const registry = "registry.invalid"
 const imageFile = "highwater.tar"
 
 func TestMain(m *testing.M) {
-	nodes.Isolate(prepare)
+	nodes.Isolate(prepare, "TestPlannedWorkCostsNoLease", "TestDisastersRepeatNothing", "TestEveryInstallRecordsThatTheClusterHasFormed",
+		"TestRefusalsAndHooksInHelm4", "TestMistakesLoseNoData", "TestPodsOutpaceDNSAndFollowTheirSecrets",
+		"TestWorkloadIdentityAdmitsAServiceAccount", "TestUpgradeFromTheLastRelease")
 	m.Run()
 }
 

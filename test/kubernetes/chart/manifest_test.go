@@ -14,7 +14,7 @@ import (
 // The plain manifest has its instructions in a comment, where the commands that install it are indented. It runs in
 // another namespace than kubectl's default.
 func TestPlainManifestFormsAClusterAndRecovers(t *testing.T) {
-	c := newCluster(t, options{})
+	c := newCluster(t, options{defaultDelays: true})
 	c.unevenZones(t)
 	manifest := testkit.Read(t, "docs/deploy/kubernetes.yaml")
 	must(t, os.WriteFile(filepath.Join(c.home, "kubernetes.yaml"), []byte(manifest), 0o644))

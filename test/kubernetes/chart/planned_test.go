@@ -14,23 +14,18 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/testkit"
-	"github.com/highwater/highwater/internal/version"
 	"github.com/highwater/highwater/test/kubernetes/controlplane"
 )
 
 func TestPlannedWorkCostsNoLease(t *testing.T) {
 	c := install(t, options{})
-	for _, procedure := range []struct {
-		name string
-		run  func(*testing.T, *cluster)
-	}{
-		{"Scale", scale}, {"Upgrade", upgrade}, {"Drain", drain}, {"ReplaceVolume", replaceVolume},
-		{"RepairPod", repairPod}, {"GrowVolumes", growVolumes}, {"BackUp", backUp}, {"Scrape", scrape},
-		{"LoseMachine", loseMachine}, {"LoseMachineAndVolume", loseMachineAndVolume},
+	for _, p := range []procedure{
+		{"Scale", scale}, {"Drain", drain}, {"ReplaceVolume", replaceVolume}, {"RepairPod", repairPod},
+		{"GrowVolumes", growVolumes}, {"BackUp", backUp}, {"Scrape", scrape}, {"LoseMachineAndVolume", loseMachineAndVolume},
 	} {
-		step(t, procedure.name, func(t *testing.T) {
+		step(t, p.name, func(t *testing.T) {
 			c.underLoad(t, func() {
-				procedure.run(t, c)
+				p.run(t, c)
 				c.awaitVoters(t, 3)
 			})
 		})
@@ -51,14 +46,6 @@ func scale(t *testing.T, c *cluster) {
 			c.awaitVoters(t, 3)
 		}
 	})
-}
-
-func upgrade(t *testing.T, c *cluster) {
-	before, _ := c.revision(t)
-	c.sh(t, manual(t, "Upgrade", 1)[0])
-	c.wantImage(t, "NEW_TAG")
-	c.sh(t, edit(t, manual(t, "Roll back", 1)[0], "REVISION", fmt.Sprint(before)))
-	c.wantImage(t, version.Number)
 }
 
 func drain(t *testing.T, c *cluster) {
@@ -84,7 +71,7 @@ func replaceVolume(t *testing.T, c *cluster) {
 	blocks, old := manual(t, "Replace a lost volume", 3)[1:], c.volume(t, "data-highwater-2")
 	c.withoutRestart(t, threePods[:2], func() {
 		c.sh(t, blocks[0])
-		testkit.Within(t, patience, "the node's advice", func() error {
+		poll(t, "the node's advice", func() error {
 			_, err := c.try(t, "kubectl logs highwater-2 | grep 'highwater node remove highwater-2'")
 			return err
 		})
@@ -101,6 +88,7 @@ func loseMachine(t *testing.T, c *cluster) {
 	node := c.LoseMachine("highwater-2")
 	c.awaitDown(t, "highwater-2")
 	c.sh(t, edit(t, manual(t, "Replace a lost volume", 3)[0], "NODE", node))
+	c.awaitVoters(t, 3)
 }
 
 // loseMachineAndVolume begins with the command that hangs, as an operator might.

@@ -72,14 +72,13 @@ func TestChartFitsAPlatformWithRules(t *testing.T) {
 			t.Fatalf("the environment is %v", env)
 		}
 	})
-	step(t, "RecoveryFollowsTheRules", func(t *testing.T) {
-		c.loseQuorum(t)
-		c.sh(t, recovery(t, "Recover from a lost quorum"))
-		c.witness(t)
-	})
+	step(t, "RecoveryWithoutPauseFollowsTheRules", func(t *testing.T) { recoverWithoutPause(t, c) })
+	// This also shows that Helm still owns the replicas after a recovery.
 	step(t, "FivePodsFitInThreeZones", func(t *testing.T) {
-		c.sh(t, manual(t, "Scale", 2)[0])
-		c.awaitVoters(t, 5)
+		c.underLoad(t, func() {
+			c.sh(t, manual(t, "Scale", 2)[0])
+			c.awaitVoters(t, 5)
+		})
 	})
 	// Nothing here assigns a user as OpenShift does, so the pods keep their old template.
 	step(t, "UserAndSpreadCanBeRemovedForGood", func(t *testing.T) {
@@ -107,7 +106,7 @@ func (c *cluster) podTemplate(t *testing.T) corev1.PodSpec {
 }
 
 // zones has the zone of each node.
-var zones = map[string]string{"node-0": "a", "node-1": "a", "node-2": "a", "node-3": "a", "node-4": "b", "node-5": "c"}
+var zones = map[string]string{"node-0": "a", "node-1": "a", "node-2": "a", "node-3": "b", "node-4": "c"}
 
 // ballast is a pod that only reserves a node's capacity.
 const ballast = `

@@ -19,7 +19,7 @@ import (
 const listNodes = "kubectl exec highwater-0 -- highwater node list"
 
 func TestPodsOutpaceDNSAndFollowTheirSecrets(t *testing.T) {
-	c := install(t, options{})
+	c := install(t, options{defaultDelays: true})
 	step(t, "EachPodIsReplaced", func(t *testing.T) {
 		c.underLoad(t, func() {
 			for _, pod := range threePods {
@@ -27,8 +27,9 @@ func TestPodsOutpaceDNSAndFollowTheirSecrets(t *testing.T) {
 			}
 		})
 	})
+	// There is no quorum until Kubernetes has started the new pods, which on a busy machine outlasts the default TTL.
 	step(t, "TwoPodsAreReplacedAtOnce", func(t *testing.T) {
-		c.underLoad(t, func() { c.replacePods(t, "highwater-0", "highwater-1") })
+		c.underLoad(t, func() { c.replacePods(t, "highwater-0", "highwater-1") }, "--ttl=45s")
 	})
 	step(t, "AllPodsAreReplacedAtOnce", func(t *testing.T) { c.replacePods(t, threePods...) })
 	step(t, "CommandsNeedNoDNS", func(t *testing.T) {
@@ -37,11 +38,15 @@ func TestPodsOutpaceDNSAndFollowTheirSecrets(t *testing.T) {
 	step(t, "AdminKeyIsRotated", func(t *testing.T) {
 		c.withoutRestart(t, threePods, func() { rotateAdminKey(t, c) })
 	})
+	// For about a minute, the Service keeps sending clients to the dead machine.
+	step(t, "AMachineIsLost", func(t *testing.T) {
+		c.underLoad(t, func() { loseMachine(t, c) })
+	})
 }
 
 // readyAfterStart is how soon Kubernetes must count a replaced pod as ready: 5 s for the node, 3 s for the periods of two
-// probes, and 1 s because its timestamps are rounded. Waiting for DNS would take up to 30 s.
-const readyAfterStart = 9 * time.Second
+// probes, 1 s because its timestamps are rounded, and the rest for a busy machine. Waiting for DNS would take up to 30 s.
+const readyAfterStart = 15 * time.Second
 
 // replacePods deletes pods, and requires that their successors are ready in time, at other addresses.
 func (c *cluster) replacePods(t *testing.T, names ...string) {

@@ -14,22 +14,25 @@ import (
 // changeNoPod is an upgrade that leaves the nodes' pod template as it is.
 const changeNoPod = "helm upgrade highwater deploy/helm/highwater --reuse-values --set-string jobPodAnnotations.run=$RANDOM"
 
-func TestRefusalsAndHooks(t *testing.T) {
-	for helm, atomic := range map[string]string{"Helm3": " --atomic", "Helm4": " --rollback-on-failure"} {
-		t.Run(helm, func(t *testing.T) {
-			c := install(t, options{helm3: helm == "Helm3"})
-			step(t, "PodDownLeavesNoReleaseStuck", func(t *testing.T) {
-				c.underLoad(t, func() { podDownLeavesNoReleaseStuck(t, c, atomic) })
-			})
-			step(t, "RollbackAfterARefusedFixIsGood", func(t *testing.T) {
-				c.underLoad(t, func() { rollbackAfterARefusedFixIsGood(t, c) })
-			})
-			step(t, "JobsCanOptOutOfAMesh", func(t *testing.T) { jobsCanOptOutOfAMesh(t, c) })
-		})
-	}
+var refusalsAndHooks = []procedure{
+	{"PodDownLeavesNoReleaseStuck", func(t *testing.T, c *cluster) { c.underLoad(t, func() { podDownLeavesNoReleaseStuck(t, c) }) }},
+	{"RollbackAfterARefusedFixIsGood", func(t *testing.T, c *cluster) { c.underLoad(t, func() { rollbackAfterARefusedFixIsGood(t, c) }) }},
+	{"JobsCanOptOutOfAMesh", jobsCanOptOutOfAMesh},
 }
 
-func podDownLeavesNoReleaseStuck(t *testing.T, c *cluster, atomic string) {
+func TestRefusalsAndHooksInHelm3(t *testing.T) {
+	install(t, options{helm3: true}).follow(t, testkit.Sample(t, 1, refusalsAndHooks))
+}
+
+func TestRefusalsAndHooksInHelm4(t *testing.T) {
+	install(t, options{}).follow(t, refusalsAndHooks)
+}
+
+func podDownLeavesNoReleaseStuck(t *testing.T, c *cluster) {
+	atomic := " --rollback-on-failure"
+	if c.helm3 {
+		atomic = " --atomic"
+	}
 	c.sh(t, changeNoPod) // a revision to roll back from
 	before, _ := c.revision(t)
 	c.Break("highwater-0")

@@ -35,6 +35,7 @@ func TestUpgradeFromTheLastRelease(t *testing.T) {
 	c.underLoad(t, func() {
 		c.sh(t, manual(t, "Upgrade", 1)[0])
 		c.awaitVoters(t, 3)
+		c.wantImage(t, "NEW_TAG")
 		c.wantVersion(t, version.Number)
 	})
 	c.awaitRecord(t)

@@ -1,4 +1,4 @@
-# Cluster DNS, with kubeadm's cache of 30 seconds. No name outside the cluster exists.
+# Cluster DNS, whose responses are cached for SECONDS. No name outside the cluster exists.
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: coredns, namespace: kube-system}
@@ -11,9 +11,9 @@ data:
         lameduck 5s
       }
       kubernetes {
-        ttl 30
+        ttl SECONDS
       }
-      cache 30
+      cache SECONDS
     }
     . {
       template ANY ANY {

@@ -83,10 +83,10 @@ func systemImages(t testing.TB) []Image {
 	}
 }
 
-// linkImages puts the images where each machine imports them at its first boot.
+// linkImages puts the images where the first machine to boot imports them.
 func (c *Cluster) linkImages(images []Image) {
-	dir := filepath.Join(c.dir, "images")
-	must(c.t, os.Mkdir(dir, 0o755))
+	dir := filepath.Join(c.dir, "images", "archives")
+	must(c.t, os.MkdirAll(dir, 0o755))
 	for i, image := range images {
 		must(c.t, os.Symlink(string(image), filepath.Join(dir, strconv.Itoa(i))))
 	}

@@ -33,7 +33,6 @@ func (c *Cluster) createNetwork() {
 		ip address add %s/24 dev machines
 		ip route add %s dev machines
 		for i in $(seq 0 %d); do ip route add 10.244.$i.0/24 via 10.0.0.1$i; done`, Gateway, controlplane.ServiceRange, Count-1)))
-	c.t.Cleanup(func() { c.check(shell("ip link delete machines; iptables --flush INPUT")) })
 }
 
 // joinServiceNetwork runs kube-proxy for the test's process. That requires a Node, which gets no pods.
@@ -45,12 +44,12 @@ func (c *Cluster) joinServiceNetwork() {
 	}))
 	cmd := controlplane.Command(filepath.Join(Bin, "kube-proxy"), "--kubeconfig="+c.Servers[0].Kubeconfig,
 		"--hostname-override=gateway", "--conntrack-max-per-core=0", "--oom-score-adj=0")
-	cmd.Env = []string{"PATH=" + systemPath}
+	cmd.Env = []string{"PATH=" + systemPath, OneThread}
 	testkit.Start(c.t, cmd)
 }
 
-func (c *Cluster) startDNS() {
-	c.Apply(c.t, dnsManifest)
+func (c *Cluster) startDNS(cacheSeconds string) {
+	c.Apply(c.t, strings.ReplaceAll(dnsManifest, "SECONDS", cacheSeconds))
 	c.Kubectl(c.t, "--namespace=kube-system", "rollout", "status", "deployment/coredns", "--timeout=5m")
 	c.ResolveIn("default")
 	c.AwaitDNS()

@@ -2,7 +2,7 @@
 // kube-proxy, in namespaces of its own. The test's process reaches pods, Services and cluster DNS as a pod would.
 //
 // It requires root, the programs of scripts/install-test-tools, and a TestMain that calls [Isolate]. The addresses are
-// fixed, so a process can have only one cluster at a time.
+// fixed, so a process can have only one cluster.
 package nodes
 
 import (
@@ -29,8 +29,22 @@ const (
 	runtimeRoot = "/var/cache/highwater/containers"
 
 	// Count is the number of nodes, which are named node-0 and up.
-	Count = 6
+	Count = 5
 )
+
+// Options describes a cluster.
+type Options struct {
+	// Images are on every node. Any other image fails to pull.
+	Images []Image
+	// DefaultDelays keeps the times that Kubernetes takes to notice a halted machine, to update a Secret in a pod, and to
+	// forget a response of DNS. Otherwise they are about 15, 15 and 5 s.
+	DefaultDelays bool
+}
+
+// A node then misses four heartbeats before it counts as down, as it does by default.
+var shortGracePeriod = []string{"--node-monitor-grace-period=15s", "--node-monitor-period=1s"}
+
+const shortKubeletPeriods = "nodeLeaseDurationSeconds: 12\nsyncFrequency: 10s"
 
 // Cluster is a control plane with its nodes.
 type Cluster struct {
@@ -39,6 +53,7 @@ type Cluster struct {
 	t         testing.TB
 	dir       string
 	artifacts string // directory for logs
+	kubelet   string // additional lines of the kubelets' configuration
 
 	power    sync.Mutex           // held while a machine boots or halts
 	machines map[string]*exec.Cmd // the running ones, by node
@@ -48,16 +63,20 @@ type Cluster struct {
 	broken    map[string]string // the node of each pod that Break has stopped
 }
 
-// Start returns when the nodes and DNS are ready. Any other image than the given ones fails to pull. The machines are
-// halted when the test ends.
-func Start(t testing.TB, images ...Image) *Cluster {
+// Start returns when the nodes and DNS are ready. The machines are halted when the test ends.
+func Start(t testing.TB, options Options) *Cluster {
 	t.Helper()
 	c := &Cluster{
 		t: t, dir: t.TempDir(), artifacts: t.ArtifactDir(), machines: map[string]*exec.Cmd{}, broken: map[string]string{},
 	}
 	c.createNetwork()
-	c.Plane = controlplane.Start(t, controlplane.Options{Bin: Bin, NodeAddress: Gateway})
-	c.linkImages(append(systemImages(t), images...))
+	plane := controlplane.Options{Bin: Bin, NodeAddress: Gateway}
+	dnsCache := "30" // seconds, as with kubeadm
+	if !options.DefaultDelays {
+		plane.ControllerFlags, c.kubelet, dnsCache = shortGracePeriod, shortKubeletPeriods, "5"
+	}
+	c.Plane = controlplane.Start(t, plane)
+	c.linkImages(append(systemImages(t), options.Images...))
 	t.Cleanup(func() {
 		for i := range Count {
 			c.Halt(name(i))
@@ -72,7 +91,7 @@ func Start(t testing.TB, images ...Image) *Cluster {
 	for i := range Count {
 		c.awaitReady(name(i))
 	}
-	c.startDNS()
+	c.startDNS(dnsCache)
 	return c
 }
 
@@ -110,7 +129,7 @@ func (c *Cluster) boot(node string) error {
 	cmd.Env = []string{
 		"PATH=" + strings.Join([]string{Bin, runtimeRoot + "/usr/bin", runtimeRoot + "/usr/sbin", systemPath}, ":"),
 		"KUBECONFIG=" + c.Servers[0].Kubeconfig, "CNI_PLUGINS=" + runtimeRoot + "/usr/lib/cni",
-		"IMAGES=" + filepath.Join(c.dir, "images"), "LOGS=" + logs, isolated + "=1",
+		"IMAGES=" + filepath.Join(c.dir, "images"), "LOGS=" + logs, "KUBELET_SETTINGS=" + c.kubelet, OneThread, isolated + "=1",
 	}
 	if err := cmd.Start(); err != nil {
 		return err
@@ -119,7 +138,7 @@ func (c *Cluster) boot(node string) error {
 	return nil
 }
 
-// Halt cuts a machine's power, but loses no write. Kubernetes notices only after about a minute.
+// Halt cuts a machine's power, but loses no write. Kubernetes notices only later; see [Options].
 func (c *Cluster) Halt(node string) {
 	c.power.Lock()
 	defer c.power.Unlock()

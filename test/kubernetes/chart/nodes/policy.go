@@ -5,11 +5,12 @@ import (
 	"net/url"
 	"strings"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/highwater/highwater/test/kubernetes/controlplane"
 )
 
 // EnforcePolicy enforces a NetworkPolicy of one type in the namespace default until t ends. It filters new TCP
@@ -30,19 +31,8 @@ func (c *Cluster) EnforcePolicy(t testing.TB, name string) {
 		return shell("iptables-restore --wait --noflush << EOF\n*filter\n:" + name + " -\n" + rules + "COMMIT\nEOF")
 	}
 	must(t, update())
-	done := make(chan error, 1)
-	go func() {
-		var err error
-		for err == nil && t.Context().Err() == nil {
-			time.Sleep(200 * time.Millisecond)
-			err = update()
-		}
-		done <- err
-	}()
-	t.Cleanup(func() {
-		must(t, <-done)
-		must(t, shell("iptables --wait --flush "+name))
-	})
+	t.Cleanup(func() { must(t, shell("iptables --wait --flush "+name)) })
+	controlplane.Watch(t, c.Plane, "/api/v1/namespaces/default/pods", func(*corev1.Pod) { c.check(update()) })
 }
 
 // policyRules returns the rules of a chain for the current pods.
