@@ -34,9 +34,10 @@ type detachedBody struct {
 	next   func() (int, error, bool)
 	buffer []byte // has the length of the next read
 
-	open  context.Context
-	close context.CancelCauseFunc
-	conn  atomic.Pointer[patientConn] // nil with a Config.Transport
+	open    context.Context
+	close   context.CancelCauseFunc
+	conn    atomic.Pointer[patientConn] // nil with a Config.Transport
+	watched *patientConn                // by Read
 }
 
 func newDetachedBody(source io.Reader) *detachedBody {
@@ -59,8 +60,10 @@ func (b *detachedBody) Read(p []byte) (int, error) {
 	if b.open.Err() != nil {
 		return 0, context.Cause(b.open)
 	}
-	if conn := b.conn.Load(); conn != nil {
-		defer context.AfterFunc(conn.reading, func() { b.close(errServiceGone) })()
+	if conn := b.conn.Load(); conn != nil && conn != b.watched {
+		b.watched = conn
+		unwatch := context.AfterFunc(conn.reading, func() { b.close(errServiceGone) })
+		context.AfterFunc(b.open, func() { unwatch() }) // the connection may serve other requests
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -74,15 +77,22 @@ func (b *detachedBody) Read(p []byte) (int, error) {
 
 // reads yields the result of each read of source. If the body is closed meanwhile, another goroutine yields in its place.
 func (b *detachedBody) reads(yield func(int, error) bool) {
+	var owed atomic.Bool // whoever clears it yields
 	gaveUp := make(chan struct{})
-	giveUp := func() {
+	context.AfterFunc(b.open, func() {
 		defer close(gaveUp)
-		yield(0, nil)
-	}
-	for b.open.Err() == nil {
-		unwatch := context.AfterFunc(b.open, giveUp)
-		n, err := b.source.Read(b.buffer)
-		if !unwatch() {
+		if owed.Swap(false) {
+			yield(0, nil)
+		}
+	})
+	for {
+		var n int
+		var err error
+		owed.Store(true)
+		if b.open.Err() == nil {
+			n, err = b.source.Read(b.buffer)
+		}
+		if !owed.Swap(false) {
 			<-gaveUp // an iterator must outlast its calls of yield
 			return
 		}
