@@ -160,7 +160,7 @@ func BenchmarkProxyCPU(b *testing.B) {
 				}
 				proxies := []*testkit.Process{
 					s.startProxy(b, flags, authority, ""),
-					s.startProxy(b, flags, authority, "", ":8080", ":8081", "highwater fence proxy", "exec "+released+" fence proxy"),
+					s.startProxy(b, flags, authority, "", ":8080", ":8081", "highwater fence proxy", "exec "+released+" fence proxy "+flags),
 				}
 				files := s.generate(b, "out", load.sizes())
 				ports := []string{":8080", ":8081"}
