@@ -22,7 +22,7 @@ type Home struct {
 // the named user, or as nobody.
 func NewHome(name string) (h Home, err error) {
 	// Not the test's own directory: a socket's path has at most 107 bytes.
-	if h.Dir, err = os.MkdirTemp(parent(), "hw"+name); err != nil || os.Geteuid() != 0 {
+	if h.Dir, err = os.MkdirTemp("", "hw"+name); err != nil || os.Geteuid() != 0 {
 		return h, err
 	}
 	u, err := user.Lookup(name)
