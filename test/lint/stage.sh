@@ -22,7 +22,6 @@ for module in . $(files '*/go.mod' ':!test/clients/generated' ':!test/kubernetes
     lint_module "$module"
   fi
 done
-lint_packages test java ./clients/scenarios -checks inherit,-U1000 # the other languages' helpers are unused
 
 # Scripts of the first release predate this check.
 git diff --name-only --no-renames --diff-filter=A f211aba -- scripts deploy test cmd/highwater/internal/apply/remote \
