@@ -23,8 +23,7 @@ CREATE TABLE IF NOT EXISTS fence.watched (
 CREATE DEFINER='fence_owner'@'localhost' PROCEDURE fence.check_triggers(p_resource VARBINARY(512))
   READS SQL DATA SQL SECURITY DEFINER
 BEGIN
-  DECLARE v_schema, v_table VARCHAR(64)
-    /*M! CHARACTER SET utf8mb4 COLLATE utf8mb4_bin */ /*!80000 CHARACTER SET utf8mb3 COLLATE utf8mb3_bin */;
+  DECLARE v_schema, v_table VARCHAR(64) CHARACTER SET utf8mb3 COLLATE utf8mb3_bin;
   DECLARE v_count INT;
   DECLARE v_tables CURSOR FOR SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLE_PRIVILEGES
     WHERE GRANTEE = CONCAT(QUOTE('fence_owner'), '@', QUOTE('localhost')) AND PRIVILEGE_TYPE = 'TRIGGER';

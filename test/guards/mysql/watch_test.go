@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -103,4 +104,18 @@ func TestCheckForLostTriggersFixesNoSnapshot(t *testing.T) {
 		t.Errorf("the first read after a claim got %d, %v, want 7", amount, err)
 	}
 	app.ok("COMMIT")
+}
+
+// Otherwise MariaDB lists every table on the server for each guarded one.
+func TestCheckForLostTriggersLooksEachTableUp(t *testing.T) {
+	d := guarded(t)
+	if !d.server.MariaDB() { // MySQL's information_schema has other plans
+		return
+	}
+	body := d.server.Run(t, "SELECT body FROM mysql.proc WHERE db = 'fence' AND name = 'check_triggers'", "--raw")
+	variables := regexp.MustCompile(`DECLARE v_schema[^;]*;`).FindString(body)
+	query := regexp.MustCompile(`FROM information_schema.TRIGGERS[^;]*;`).FindString(body)
+	plan := d.server.Run(t, fmt.Sprintf("DELIMITER //\nBEGIN NOT ATOMIC %s SET v_schema = '%s', v_table = 'invoices'; EXPLAIN SELECT 1 %s END//",
+		variables, d.name, query))
+	guardtest.WantText(t, plan, "Scanned 0 databases")
 }
