@@ -25,7 +25,7 @@ var errServiceGone = errors.New("the connection to the service ended within the 
 //
 // A deadline cannot end that read, because it would also cancel the client's request. So the read is left running until
 // the exchange is over. It runs in a coroutine, because a switch to that wakes no thread, as a handover to a goroutine
-// would for each read. So Read must not be called on a locked thread.
+// would for each read.
 type detachedBody struct {
 	source io.Reader
 	ended  chan struct{} // is closed once source is no longer read
@@ -44,7 +44,7 @@ func newDetachedBody(source io.Reader) *detachedBody {
 	b := &detachedBody{source: source, ended: make(chan struct{}), buffer: copyBuffers{}.Get()}
 	b.open, b.close = context.WithCancelCause(context.Background())
 	var stop func()
-	b.next, stop = iter.Pull2(b.reads)
+	onFreeThread(func() { b.next, stop = iter.Pull2(b.reads) })
 	context.AfterFunc(b.open, func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -55,12 +55,21 @@ func newDetachedBody(source io.Reader) *detachedBody {
 	return b
 }
 
+// onFreeThread calls f in a new goroutine. An application's goroutine may be locked to its thread, and the process would
+// crash if a coroutine that moves between threads were created or resumed there.
+func onFreeThread(f func()) {
+	var done sync.WaitGroup
+	done.Go(f)
+	done.Wait()
+}
+
 // Read returns at once when the body is closed, or the connection to the service ends.
 func (b *detachedBody) Read(p []byte) (int, error) {
 	if b.open.Err() != nil {
 		return 0, context.Cause(b.open)
 	}
-	if conn := b.conn.Load(); conn != nil && conn != b.watched {
+	conn := b.conn.Load()
+	if conn != nil && conn != b.watched {
 		b.watched = conn
 		unwatch := context.AfterFunc(conn.reading, func() { b.close(errServiceGone) })
 		context.AfterFunc(b.open, func() { unwatch() }) // the connection may serve other requests
@@ -68,11 +77,23 @@ func (b *detachedBody) Read(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.buffer = b.buffer[:min(len(p), copyBufferSize)]
-	n, err, _ := b.next()
+	n, err := b.resume(conn != nil)
 	if b.open.Err() != nil {
 		return 0, context.Cause(b.open)
 	}
 	return copy(p, b.buffer[:n]), err
+}
+
+// resume makes one read. Only the proxy's own transport is known to read on a goroutine of its own.
+func (b *detachedBody) resume(ownTransport bool) (int, error) {
+	if ownTransport {
+		n, err, _ := b.next()
+		return n, err
+	}
+	var n int
+	var err error
+	onFreeThread(func() { n, err, _ = b.next() })
+	return n, err
 }
 
 // reads yields the result of each read of source. If the body is closed meanwhile, another goroutine yields in its place.

@@ -5,7 +5,9 @@ import (
 	"crypto/rand"
 	"io"
 	"net/http"
+	"runtime"
 	"runtime/metrics"
+	"strings"
 	"testing"
 	"testing/iotest"
 	"testing/synctest"
@@ -22,12 +24,25 @@ func TestDetachedBodyStartsNoGoroutineForARead(t *testing.T) {
 	rand.Read(sent)
 	body, before := newDetachedBody(iotest.OneByteReader(bytes.NewReader(sent))), started()
 	defer body.Close()
+	body.conn.Store(&patientConn{reading: t.Context()})
 	if got, err := io.ReadAll(body); err != nil || !bytes.Equal(got, sent) {
 		t.Fatalf("ReadAll returned %d bytes and %v, want the %d that were sent", len(got), err, reads)
 	}
 	if got := started() - before; got > reads/10 { // earlier tests may still start some
 		t.Errorf("%d reads started %d goroutines, want none", reads, got)
 	}
+}
+
+// An application may call the proxy on a locked thread, and its Config.Transport may read the body there.
+func TestDetachedBodyWorksOnALockedThread(t *testing.T) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	body := newDetachedBody(strings.NewReader("text"))
+	if got, err := io.ReadAll(body); err != nil || string(got) != "text" {
+		t.Errorf("ReadAll returned %q, %v; want the text", got, err)
+	}
+	body.Close()
+	<-body.ended
 }
 
 func TestClosedBodyLeavesItsReadRunningInItsOwnBuffer(t *testing.T) {
