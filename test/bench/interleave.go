@@ -47,7 +47,7 @@ func inTurn(contenders []*contender, round int) []*contender {
 	return slices.Concat(contenders[first:], contenders[:first])
 }
 
-// alternate calls run for each contender on one row before it goes on to the next. So the runs behind a ratio are only
+// alternate calls run for each contender on one row before it starts the next. So the runs behind a ratio are only
 // seconds apart.
 func (g grid) alternate(repeats int, run func(*contender, row) error) error {
 	for repeat := range repeats {
