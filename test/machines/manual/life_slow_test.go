@@ -203,7 +203,7 @@ func TestClusterLivesThroughEveryChangeWithOwnTooling(t *testing.T) {
 		{"highwater leader transfer --to n1", l.update, "Remove a node", "[ $(addresses | wc -l) = 3 ]"},
 		{"", change, "Copy with sudo", ""},
 		{"", change, "Replace a node", "[ -d n2/lib/highwater.old/wal ]"},
-		{"machine halt n3; machine boot n3=9", l.update, "Change an address", "await 'highwater node list | grep 10.0.0.9:8401'"},
+		{"machine halt n3; machine boot n3=9", change, "Change an address", "await 'highwater node list | grep 10.0.0.9:8401'"},
 		{"cp n1/etc/ca.crt old.crt", l.update, "Rotate the CA", `[[ $(< n1/etc/ca.crt) != *"$(< old.crt)"* ]]`},
 	} {
 		l.must(step.before)
