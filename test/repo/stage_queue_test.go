@@ -37,7 +37,9 @@ func TestQueueRunsEveryStageOnceInItsSlots(t *testing.T) {
 		among "$stage" "${self_sufficient[@]}" || [ -e "$out/installed" ]
 		echo "$stage" >> "$out/ran"
 		among "$stage" "${idle[@]}" && return
-		[ "$stage" != kubernetes ] || $ci || return 0
+		if [ "$stage" = kubernetes ] && ! $ci; then
+			for other in $(stages 4 queued); do has_passed "$other"; done
+		fi
 		# Two stages must meet at the pipe, and no third may start while they run.
 		mkdir "$out/1" 2> /dev/null && mine=1 || { mkdir "$out/2" && mine=2; }
 		[ "$stage" != cluster ] || cat "$out/pipe"
@@ -116,6 +118,21 @@ func TestSlow(*testing.T) { time.Sleep(20 * time.Millisecond) }
 	want := regexp.MustCompile(`(already passed in .: go test ./slow\n){2}(?s:.*)== slowest tests\nslow TestSlow \d`)
 	if err != nil || !want.MatchString(printed) {
 		t.Errorf("test-all --continue repo returned %v, want output that matches %s:\n%s", err, want, printed)
+	}
+}
+
+// This runs the real go test.
+func TestStageContinuesAfterAFailedTestAndThenFails(t *testing.T) {
+	s := newStagesSandbox(t)
+	s.write("bad/bad_test.go", "package bad\n\nimport \"testing\"\n\nfunc TestBad(t *testing.T) { t.Fail() }\n")
+	s.write("good/good_test.go", "package good\n\nimport \"testing\"\n\nfunc TestGood(*testing.T) {}\n")
+	s.replaceStages(`go_test . ./bad; go_test . ./good`, "")
+	for _, second := range []string{`ok\s+sandbox/good`, `already passed in .: go test ./good`} {
+		printed, err := s.testAll("--continue repo")
+		want := regexp.MustCompile(`(?s)FAIL: bad TestBad.*` + second + `.*failed stages: repo`)
+		if err == nil || !want.MatchString(printed) {
+			t.Errorf("test-all --continue repo returned %v, want a failure and output that matches %s:\n%s", err, want, printed)
+		}
 	}
 }
 
