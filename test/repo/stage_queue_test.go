@@ -37,7 +37,7 @@ func TestQueueRunsEveryStageOnceInItsSlots(t *testing.T) {
 		among "$stage" "${self_sufficient[@]}" || [ -e "$out/installed" ]
 		echo "$stage" >> "$out/ran"
 		among "$stage" "${idle[@]}" && return
-		if [ "$stage" = kubernetes ] && ! $ci; then
+		if [[ $stage = @(machines|kubernetes) ]] && ! $ci; then
 			for other in $(stages 4 queued); do has_passed "$other"; done
 		fi
 		# Two stages must meet at the pipe, and no third may start while they run.

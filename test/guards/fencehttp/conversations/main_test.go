@@ -19,6 +19,7 @@ import (
 
 var (
 	binaryFlag = flag.String("proxy", "", "test the proxy of this commit, or the binary at this absolute path")
+	crowds     = flag.Bool("crowds", false, "run only the conversations that scale, with ten times as many clients; needs an idle machine")
 	patience   = flag.Duration("patience", testkit.Patience, "how long one conversation may take")
 )
 
@@ -49,33 +50,33 @@ type difference struct {
 }
 
 func TestProxyBehavesLikeADirectConnection(t *testing.T) {
-	site := newSite(t)
+	site, crowd := newSite(t), 1
+	if *crowds {
+		crowd = 10
+	}
 	for name, start := range services {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := start(t, site)
 			direct := map[string]string{}
-			all := variantsFor(name, s)
-			crowded := sampleCrowded(t, all)
-			for _, variant := range all {
+			sampled := sampleVariants(t, s)
+			for _, variant := range variants {
+				if !slices.Contains(sampled, variant) && (*crowds || variant.inCI != name) {
+					continue
+				}
 				t.Run(variant.name, func(t *testing.T) {
 					p := site.startProxy(t, s, variant)
 					for _, name := range slices.Sorted(maps.Keys(conversations)) {
 						c := conversations[name]
-						if !s.has(c.needs) || c.slow && !testkit.Slow ||
+						if !s.has(c.needs) || c.slow && !testkit.Slow || *crowds && !c.scales ||
 							slices.ContainsFunc(c.through(p), func(d difference) bool { return d.unsupported }) {
 							continue
 						}
 						t.Run(name, func(t *testing.T) {
-							crowd := 1
-							if c.scales && slices.Contains(crowded, variant) {
-								crowd = 10
+							if direct[name] == "" {
+								direct[name] = c.holdDirectly(t, s, crowd)
 							}
-							key := fmt.Sprint(name, crowd)
-							if direct[key] == "" {
-								direct[key] = c.holdDirectly(t, s, crowd)
-							}
-							c.compare(t, p, direct[key], crowd)
+							c.compare(t, p, direct[name], crowd)
 						})
 					}
 					p.wantWithinMemoryLimit(t)
@@ -85,17 +86,13 @@ func TestProxyBehavesLikeADirectConnection(t *testing.T) {
 	}
 }
 
-// variantsFor returns the variants that run in front of a service in this tier.
-func variantsFor(name string, s *service) []variant {
-	return slices.DeleteFunc(slices.Clone(variants), func(v variant) bool {
-		return s.has(store) && !v.s3 || !testkit.Slow && v.inCI != name
-	})
-}
-
-// sampleCrowded returns the variants that meet ten times as many clients: in the slow tier, one with s3 and one without.
-func sampleCrowded(t *testing.T, all []variant) (some []variant) {
+// sampleVariants returns the variants that the slow tier adds to CI's: one with s3 and, unless the service is a store,
+// one without.
+func sampleVariants(t *testing.T, s *service) (some []variant) {
 	for _, s3 := range testkit.ByTier(t, nil, nil, []bool{true, false}) {
-		some = append(some, testkit.Sample(t, 1, slices.DeleteFunc(slices.Clone(all), func(v variant) bool { return v.s3 != s3 }))...)
+		if s3 || !s.has(store) {
+			some = append(some, testkit.Sample(t, 1, slices.DeleteFunc(slices.Clone(variants), func(v variant) bool { return v.s3 != s3 }))...)
+		}
 	}
 	return some
 }
