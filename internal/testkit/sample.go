@@ -11,18 +11,18 @@ import (
 )
 
 // Sample returns n cases of a matrix, in their order. The choice depends only on the test's name and on the seed in
-// HIGHWATER_SAMPLE, which scripts/test-all sets and prints. The default is 1, and the value "all" selects every case.
+// TEST_SAMPLE, which scripts/test-all sets and prints. The default is 1, and the value "all" selects every case.
 func Sample[T any](t testing.TB, n int, all []T) []T {
 	t.Helper()
-	setting := cmp.Or(os.Getenv("HIGHWATER_SAMPLE"), "1")
+	setting := cmp.Or(os.Getenv("TEST_SAMPLE"), "1")
 	if setting == "all" || n >= len(all) {
 		return all
 	}
 	seed, err := strconv.ParseUint(setting, 10, 64)
 	if err != nil {
-		t.Fatalf("HIGHWATER_SAMPLE must be all or a whole number, not %q", setting)
+		t.Fatalf("TEST_SAMPLE must be all or a whole number, not %q", setting)
 	}
-	t.Logf("running %d of %d cases; HIGHWATER_SAMPLE=%d repeats the choice", n, len(all), seed)
+	t.Logf("running %d of %d cases; TEST_SAMPLE=%d repeats the choice", n, len(all), seed)
 	name := fnv.New64()
 	name.Write([]byte(t.Name()))
 	chosen := rand.New(rand.NewPCG(seed, name.Sum64())).Perm(len(all))[:n]

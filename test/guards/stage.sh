@@ -16,6 +16,6 @@ PATH=$newest_postgres:$PATH go_test test/guards/orms ./...
 
 # Every version of PostgreSQL gets the same SQL, so Debian's has only CI's tests. MySQL gets other SQL than MariaDB.
 debian_tags=
-[ "$HIGHWATER_SAMPLE" != all ] || debian_tags=slow
+[ "$TEST_SAMPLE" != all ] || debian_tags=slow
 go_test test -tags "$debian_tags" ./guards/{fence,fencepgx,postgres}
 PATH=$mysql:$PATH go_test test -tags slow,mysql ./guards/{mysql,fencemysql}
