@@ -17,7 +17,6 @@ import (
 	"github.com/highwater/highwater/cluster"
 	"github.com/highwater/highwater/fsm"
 	"github.com/highwater/highwater/internal/testkit"
-	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -105,38 +104,6 @@ func TestRestoreUnderLoad(t *testing.T) {
 			if _, lost := cl.Renew(t.Context(), lease.RenewRequest{Resource: name, Token: held.Token}); err == nil && !errors.Is(lost, lease.ErrLeaseLost) {
 				t.Errorf("after a restore the lease is: %v", lost)
 			}
-		}
-	})
-}
-
-// The leader blocks the resources with commands that every supported release knows, so a rollback stays possible.
-func TestReleasedNodesKeepTheBlocksOfARestore(t *testing.T) {
-	mostlyWaits(t)
-	testbin.EachSupported(t, func(t *testing.T, old string) {
-		c := startCluster(t, ClusterConfig{Binary: old})
-		use := func(binary string) {
-			stop(t, c, 0)
-			c.Use(0, binary)
-			must(t, c.Start(0))
-			awaitReady(t, c, all(c)...)
-		}
-		use(program(t))
-		cl := clientOf(t, c, 1)
-		testkit.Eventually(t, "the upgraded node to lead", func() error {
-			_, err := cl.MoveLeader(t.Context(), "n1")
-			return err
-		})
-		var backup bytes.Buffer
-		must(t, cl.Backup(t.Context(), &backup, false))
-		request := lease.AcquireRequest{Resource: "job", Holder: "h", TTL: time.Hour}
-		_, err := cl.Acquire(t.Context(), request)
-		must(t, err)
-		_, err = cl.Restore(t.Context(), &backup, lease.RestoreRequest{})
-		must(t, err)
-		checkAgreement(t, c)
-		use(old)
-		if _, err := cl.Acquire(t.Context(), request); !errors.Is(err, lease.ErrLeaseHeld) {
-			t.Errorf("Acquire after the restore and a rollback: %v, want lease-held", err)
 		}
 	})
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // Pause returns the sequences that applications have asked for while the cluster has been paused. It requires the admin
-// permission and a node of v0.17.0 or later, but no leader.
+// permission, but no leader.
 func (c *Client) Pause(ctx context.Context) (lease.Pause, error) {
 	pause, err := send(ctx, c, get("/v1/node/pause"), decode[wire.Pause])
 	return pause.ToPause(), err

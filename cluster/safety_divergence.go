@@ -25,9 +25,6 @@ const (
 	seeDivergence = "see Diverged state in docs/incidents.md"
 	// lastTokenIs is part of every reason for a quarantine, because the operator must continue above that token.
 	lastTokenIs = "; its last token is "
-	// hasDiverged is part of a quarantined node's status. It must not change, because a node of v0.15.0 looks for it
-	// when it decides whether to campaign.
-	hasDiverged = "has diverged"
 )
 
 // safetyLayer adds the checks that can make a node refuse requests.
@@ -231,7 +228,7 @@ func (d *divergence) quarantine(reason string) {
 
 // refuseRequests makes every request fail with the reason for the quarantine.
 func (d *divergence) refuseRequests(reason string) {
-	e := unavailable(fmt.Sprintf("node %s %s: %s", d.node.cfg.NodeID, hasDiverged, reason))
+	e := unavailable(fmt.Sprintf("node %s has diverged: %s", d.node.cfg.NodeID, reason))
 	e.Procedure = "keep its data; " + seeDivergence
 	d.quarantined.Store(e)
 	d.node.logError("refusing all requests until this node is replaced", d.err())

@@ -13,9 +13,8 @@ import (
 func TestJobWritesOnlyUnderItsOwnLease(t *testing.T) {
 	testkit.Requires(t, "curl")
 	t.Parallel()
-	const lastWithoutNames = "2cf3f17" // v0.15.0
 	endpoint, backend := clustertest.Single(t), service(t)
-	current, released := command(t), testbin.ReleasedAt(t, lastWithoutNames)
+	current, released := command(t), testbin.Oldest(t)
 	proxies := map[string]string{}
 	for _, binary := range []string{current, released} {
 		proxies[binary] = testkit.FreeAddr(t)

@@ -1,16 +1,15 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"net/url"
 	"strings"
 
+	"github.com/highwater/highwater/internal/proxyuser"
 	"github.com/highwater/highwater/lease"
 )
 
 // useProxy adds the seal of --fence-proxy. Like the command's requests, it does not go through another HTTP proxy.
-// The seal sets the user of l.proxy.
 func (l *lockJob) useProxy(ctx context.Context, text string) (err error) {
 	if l.proxy, err = parseFenceProxy(text); err != nil {
 		return err
@@ -19,8 +18,7 @@ func (l *lockJob) useProxy(ctx context.Context, text string) (err error) {
 	if err := t.target.UnmarshalText([]byte(l.proxy.String())); err != nil {
 		return err
 	}
-	proxy := l.proxy
-	t.target.UseAsHTTPProxy(l.load, func(user string) { proxy.User = url.User(cmp.Or(user, "fence")) })
+	t.target.UseAsHTTPProxy(l.load)
 	t.present, err = t.target.Sealer(ctx)
 	l.targets = append(l.targets, t)
 	return err
@@ -42,7 +40,7 @@ func parseFenceProxy(text string) (*url.URL, error) {
 
 // withFenceProxy replaces the HTTP proxy of an environment. curl reads only the lower-case name, and Go prefers the
 // other.
-func withFenceProxy(env []string, proxy url.URL, token lease.Token) []string {
-	proxy.User = url.UserPassword(proxy.User.Username(), token.String())
+func withFenceProxy(env []string, proxy url.URL, resource string, token lease.Token) []string {
+	proxy.User = url.UserPassword(proxyuser.For(resource), token.String())
 	return append(withoutVariables(env, "http_proxy", "HTTP_PROXY"), "http_proxy="+proxy.String(), "HTTP_PROXY="+proxy.String())
 }

@@ -1,37 +1,24 @@
 package fencehttp
 
 import (
-	"encoding/base64"
 	"fmt"
 	"net/http"
 	"strings"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/internal/proxyuser"
 	"github.com/highwater/highwater/lease"
 )
 
 // A program whose HTTP proxy is http://fence:TOKEN@HOST:PORT sends the token as a password in credentialsHeader. The
-// user can also name the token's lease, after namingPrefix.
-const (
-	credentialsHeader = "Proxy-Authorization"
-	credentialsUser   = "fence"
-	namingPrefix      = credentialsUser + "."
-)
-
-// nameEncoding needs no escapes in a URL, because tools disagree about decoding those. It also hides a colon, which
-// would end the user.
-var nameEncoding = base64.RawURLEncoding
-
-// userFor returns the user that names a lease.
-func userFor(resource string) string {
-	return namingPrefix + nameEncoding.EncodeToString([]byte(resource))
-}
+// user can also name the token's lease.
+const credentialsHeader = "Proxy-Authorization"
 
 // proxyCredentials returns a request's credentials, if they are meant for this proxy.
 func proxyCredentials(r *http.Request) (user, password string, found bool) {
 	for _, value := range r.Header.Values(credentialsHeader) {
 		basic := http.Request{Header: http.Header{"Authorization": {value}}} // net/http parses only this header
-		if user, password, _ := basic.BasicAuth(); user == credentialsUser || strings.HasPrefix(user, namingPrefix) {
+		if user, password, _ := basic.BasicAuth(); user == proxyuser.Plain || strings.HasPrefix(user, proxyuser.Prefix) {
 			return user, password, true
 		}
 	}
@@ -41,16 +28,15 @@ func proxyCredentials(r *http.Request) (user, password string, found bool) {
 // checkNamedLease rejects a token whose credentials name another lease than the one that the request needs.
 func checkNamedLease(r *http.Request, t fence.Token) error {
 	user, _, _ := proxyCredentials(r)
-	encoded, named := strings.CutPrefix(user, namingPrefix)
+	held, named, err := proxyuser.Resource(user)
 	if !named {
 		return nil
 	}
-	held, err := nameEncoding.DecodeString(encoded)
-	if err != nil || lease.CheckName(credentialsHeader, string(held)) != nil {
+	if err != nil || lease.CheckName(credentialsHeader, held) != nil {
 		return lease.BadRequest(credentialsHeader, "the user must be %s, or %s and the lease's name in base64url without padding",
-			credentialsUser, namingPrefix)
+			proxyuser.Plain, proxyuser.Prefix)
 	}
-	if string(held) != t.Resource { // with the code that makes every released client stop
+	if held != t.Resource { // with the code that makes every released client stop
 		return &lease.Error{Code: lease.CodeStaleToken,
 			Detail: fmt.Sprintf("this request needs the lease %s, but token %d is for %s", t.Resource, t.Number, held)}
 	}
@@ -68,7 +54,7 @@ func adoptCredentials(r *http.Request) error {
 	}
 	if _, err := lease.ParseToken(credentialsHeader, password); err != nil { // never quote what may be a real password
 		return lease.BadRequest(credentialsHeader, "the password of the user %s must be the lease's token: "+
-			"an integer from 1 to %d, without leading zeros", credentialsUser, lease.MaxToken)
+			"an integer from 1 to %d, without leading zeros", proxyuser.Plain, lease.MaxToken)
 	}
 	header, err := singleHeader(r.Header, TokenHeader)
 	if err != nil {

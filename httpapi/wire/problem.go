@@ -132,8 +132,7 @@ func FromError(e *lease.Error) Problem {
 			retry = max(e.Remaining, time.Millisecond)
 		}
 		retry = min(retry, maxHeldRetry)
-	case e.Code == lease.CodeNotHeld && e.Reason == lease.ReasonMinHold,
-		e.Code == lease.CodeNotHeld && e.Reason == lease.ReasonLockDelay && e.Remaining > 0: // v0.15.0 drops the time
+	case e.Code == lease.CodeNotHeld && (e.Reason == lease.ReasonMinHold || e.Reason == lease.ReasonLockDelay):
 		p.RemainingMS = new(e.Remaining.Milliseconds())
 	case e.Code == lease.CodeTooBusy, e.Code == lease.CodeDraining:
 		retry = cmp.Or(retry, defaultRetry)

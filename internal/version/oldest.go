@@ -5,13 +5,13 @@ import (
 	"slices"
 )
 
-// Oldest is the oldest release that may run together with this one, as a node, client, command or proxy. Raise it only
-// when keeping it would take code. It does not limit stored data, which opens whichever release wrote it.
-const Oldest = "v0.15.0"
+// Oldest is the oldest release that may run together with this one, as a node, command or proxy. Raise it only when
+// keeping it would take code. It does not limit stored data, which opens whichever release wrote it, nor clients.
+const Oldest = "v0.17.0"
 
 // UpgradeAdvice names the two ways to upgrade a cluster that is older than Oldest.
 const UpgradeAdvice = "either stop all nodes and then start them on " + Number +
-	", or upgrade them one at a time to " + Oldest + " first"
+	", or upgrade them one at a time to " + Oldest + " first, as its manual says"
 
 // TooOld reports whether v, such as "v0.14.0", is older than Oldest. It ignores a suffix such as "+1a2b3c4". Text that
 // is not a version counts as too old, and so does "".

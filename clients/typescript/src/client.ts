@@ -270,8 +270,7 @@ export class Client {
 
   /**
    * Makes a sequence's next value exceed `above`. It starts a sequence that is missing or frozen, and never changes a
-   * live one. Many processes can call it at once. With nodes before v0.16.0, it cannot check a live sequence that has
-   * not issued a value yet.
+   * live one. Many processes can call it at once.
    *
    * @throws `HighwaterError` with the code `sequence-exists` if a live sequence would next issue `above` or less.
    */

@@ -101,8 +101,8 @@ func TestClusterThatIsTooOldUpgradesOnlyOnceItIsStopped(t *testing.T) {
 	c.want("the machines with the new binary", c.where("highwater version | grep -F "+version.Number), three...)
 	c.wantText(c.sh("highwater get kept"), token)
 	// An operator who installs the package with apt gets the advice that fits.
-	c.wantText(c.RunOn("n1", "/var/lib/dpkg/info/highwater.postinst configure 0.14.0"), "stop all nodes")
-	c.wantText(c.RunOn("n1", "/var/lib/dpkg/info/highwater.postinst configure 0.15.0"), "one node at a time")
+	c.wantText(c.RunOn("n1", "/var/lib/dpkg/info/highwater.postinst configure 0.16.0"), "stop all nodes")
+	c.wantText(c.RunOn("n1", "/var/lib/dpkg/info/highwater.postinst configure 0.17.0"), "one node at a time")
 	c.wantText(c.apply(undone, "--package", old), "--package: must have "+version.Oldest)
 }
 

@@ -45,17 +45,6 @@ func TestRunbooksWorkOneAfterAnother(t *testing.T) {
 	}
 }
 
-// A script that follows the manual of v0.15.0 starts the other nodes with highwater apply.
-func TestApplyStartsTheOthersAfterARecoveryByHand(t *testing.T) {
-	t.Parallel()
-	resolveAs(t, func(_ *shell, heading, command string) string {
-		if heading == startOthers && strings.Contains(command, "enable --now") {
-			return "highwater apply --dir cluster --start n1 --start n2 > applied 2>&1 || cat applied"
-		}
-		return asReader(heading, command)
-	}, incident{"lost quorum", survivorSteps + thenStart, working + lostQuorum, recovered})
-}
-
 // The tests in life_slow_test.go follow the other sections of Membership.
 func TestRunbookOperationsWorkAsPrinted(t *testing.T) {
 	t.Parallel()

@@ -278,7 +278,7 @@ class Client(_BaseClient):
         """Make a sequence's next value exceed `above`, which is the highest value in your own data, or 0.
 
         It starts a sequence that is missing or frozen, and never changes a live one. Many processes can call it at
-        once. With nodes before v0.16.0, it cannot check a live sequence that has not issued a value yet.
+        once.
 
         Raises:
             HighwaterError: With the code `sequence-exists`, if a live sequence would next issue `above` or less.

@@ -40,7 +40,6 @@ func (f *facts) runningTooOld() map[string]string {
 }
 
 // refuseMixedReleases refuses a plan that starts a node while another runs a release with which it would not work.
-// [version.Oldest] itself works with every earlier release, so a rolling upgrade to it is allowed.
 func (p *planner) refuseMixedReleases() {
 	old := p.runningTooOld()
 	for _, s := range p.with(actStart) { // these steps run at once, and first stop any process
@@ -52,7 +51,7 @@ func (p *planner) refuseMixedReleases() {
 			delete(old, s.id)
 		case actStart, actJoin, actRestart:
 			delete(old, s.id)
-			if len(old) > 0 && slices.Compare(version.Numbers(s.check.version), version.Numbers(version.Oldest)) > 0 {
+			if len(old) > 0 && !version.TooOld(s.check.version) {
 				p.refusals = append(p.refusals, adviseUpgrade(s.machine, old))
 				return
 			}
@@ -65,6 +64,6 @@ func adviseUpgrade(m *machine, old map[string]string) string {
 	for _, id := range slices.Sorted(maps.Keys(old)) {
 		nodes = append(nodes, id+" runs "+old[id])
 	}
-	return fmt.Sprintf("%s would run %s, which works with no member older than %s, but %s: %s. For each node that you stop, add --start ID",
+	return fmt.Sprintf("%s would run %s, but this command requires every member to run %s or later, and %s: %s. For each node that you stop, add --start ID",
 		m.id, m.check.version, version.Oldest, strings.Join(nodes, ", "), version.UpgradeAdvice)
 }

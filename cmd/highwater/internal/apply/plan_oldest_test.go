@@ -28,11 +28,11 @@ func TestNoNodeStartsBesideOneThatIsTooOld(t *testing.T) {
 	}{
 		"a rolling upgrade": {
 			change:  func(w world) { w.offerVersion(current) },
-			refusal: "but n1 runs v0.14.0, n3 runs v0.14.0: " + version.UpgradeAdvice,
+			refusal: "and n1 runs v0.14.0, n3 runs v0.14.0: " + version.UpgradeAdvice,
 		},
 		"a rolling upgrade to the oldest release": {
-			change: func(w world) { w.offerVersion(version.Oldest) },
-			plan:   "restart n2, restart n3, restart n1",
+			change:  func(w world) { w.offerVersion(version.Oldest) },
+			refusal: version.UpgradeAdvice,
 		},
 		"a stopped cluster": {
 			change: func(w world) { w.stop(all); w.Start = strings.Fields(all); w.offerVersion(current) },
@@ -40,7 +40,7 @@ func TestNoNodeStartsBesideOneThatIsTooOld(t *testing.T) {
 		},
 		"a node that was left running": {
 			change:  func(w world) { w.stop("n2 n3"); w.Start = []string{"n2", "n3"}; w.offerVersion(current) },
-			refusal: "but n1 runs v0.14.0: ",
+			refusal: "and n1 runs v0.14.0: ",
 		},
 		"a new node": {
 			change:  func(w world) { w.addBlank("n4"); w.MaxRestarts = new(0); w.offerVersion(current) },
@@ -53,7 +53,7 @@ func TestNoNodeStartsBesideOneThatIsTooOld(t *testing.T) {
 				*w.node("n3") = machine{id: "n3", failure: "no route"}
 				w.cluster.current.Nodes[2].Version = old
 			},
-			refusal: "but n3 runs v0.14.0: ",
+			refusal: "and n3 runs v0.14.0: ",
 		},
 		"the last old node": {
 			change: func(w world) { w.runs("n1 n2", current); w.silence("n3"); w.offerVersion(current) },
@@ -62,10 +62,10 @@ func TestNoNodeStartsBesideOneThatIsTooOld(t *testing.T) {
 		"the start of the last old node without a package": {
 			change: func(w world) { w.runs("n1 n2", current); w.stop("n3"); w.Start = []string{"n3"} },
 		},
-		"no package": {change: func(world) {}, refusal: "n1: it has v0.14.0, which is older than v0.15.0: add --package"},
+		"no package": {change: func(world) {}, refusal: "n1: it has v0.14.0, which is older than v0.17.0: add --package"},
 		"a package that is too old": {
 			change:  func(w world) { w.runs(all, current); w.offerVersion(old) },
-			refusal: "--package: must have v0.15.0 or later, not v0.14.0",
+			refusal: "--package: must have v0.17.0 or later, not v0.14.0",
 		},
 		"a package that cannot be read": {
 			change:  func(w world) { w.offerVersion(old); w.node("n1").check.failure = "--package: truncated" },

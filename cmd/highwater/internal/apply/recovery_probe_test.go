@@ -27,7 +27,7 @@ func TestAbandonedAddressIsProbedInEveryRun(t *testing.T) {
 		old.disk = nil
 		s.newRun(command).says("")
 		if record := s.readDirectory()[filepath.Join(s.dir, directoryLineageFile)]; strings.Contains(record, "abandoned") {
-			t.Errorf("the finished recovery has left\n%s\nwant no field that v0.16.0 refuses", record)
+			t.Errorf("the finished recovery has left\n%s\nwant no abandoned addresses", record)
 		}
 	})
 }

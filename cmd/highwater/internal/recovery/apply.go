@@ -15,7 +15,7 @@ func ReadFacts(ctx context.Context, c *client.Client) (facts Facts, err error) {
 	if facts.Recovery, err = c.Recovery(ctx); err != nil {
 		return facts, err
 	}
-	if facts.Pause, err = readPause(ctx, c); err != nil {
+	if facts.Pause, err = c.Pause(ctx); err != nil {
 		return facts, err
 	}
 	for q, err := range c.Sequences(ctx, "") {

@@ -2,23 +2,12 @@ package recovery
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"time"
 
-	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/lease"
 )
-
-// readPause returns nothing for a node before v0.17.0, which records nothing.
-func readPause(ctx context.Context, c *client.Client) (lease.Pause, error) {
-	pause, err := c.Pause(ctx)
-	if errors.Is(err, &lease.Error{Code: lease.CodeMethodNotAllowed}) {
-		return lease.Pause{}, nil
-	}
-	return pause, err
-}
 
 // Listen gives applications the time to retry their requests, and then fails if the nodes would refuse to resume. It
 // leaves a node's other errors to the request that resumes it.

@@ -110,8 +110,7 @@ public interface Client extends AutoCloseable {
 
   /**
    * Makes a sequence's next value exceed {@code above}. It starts a sequence that is missing or
-   * frozen, and never changes a live one. Many processes can call it at once. With nodes before
-   * v0.16.0, it cannot check a live sequence that has not issued a value yet.
+   * frozen, and never changes a live one. Many processes can call it at once.
    *
    * @param above the highest value in your own data, or 0
    * @throws HighwaterException with the code {@code sequence-exists} if a live sequence would next
