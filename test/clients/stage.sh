@@ -15,6 +15,5 @@ $ci && return
 
 PATH=$mysql:$PATH go_test test ./clients/scenarios -run 'BlocksReport/./sweep/./mysql|SwappedTable'
 PATH=$mysql:$PATH go_test test ./clients/java -run 'BlocksReport/sweep/./mysql|SwappedTable'
-scripts/test-sqlalchemy
 clients/python/scripts/reference
 clients/typescript/scripts/reference

@@ -9,7 +9,6 @@ import django
 import sqlalchemy
 from django.db import models
 from sqlalchemy import JSON, Column, Float, ForeignKey, Integer, Numeric, String
-from sqlalchemy.ext.mutable import MutableList
 from sqlalchemy.orm import contains_eager, declarative_base, relationship
 
 import highwater.testing
@@ -27,15 +26,13 @@ for database, target, function in [
     for table in (
         "bills (id varchar(64) PRIMARY KEY, amount int, version int, tags json)",
         "bill_lines (bill varchar(64), number int, state varchar(64), PRIMARY KEY (bill, number))",
-        "bill_parts (bill varchar(64), number int, PRIMARY KEY (bill, number))",
         "journal (bill varchar(64), entry varchar(64), PRIMARY KEY (bill, entry))",
         "profiles (id varchar(64) PRIMARY KEY, visits int, settings json, rate numeric(10, 2), ratio float4)",
     ):
         run(database, f"CREATE TABLE IF NOT EXISTS {table}")
     run(database, f"CREATE OR REPLACE FUNCTION add_entry(b text, t text) RETURNS int {function}")
-    for table, column in ("bills", "id"), ("bill_parts", "bill"):
-        guard = "--table", table, "--resource", f"'bills/' || {column}"
-        subprocess.run(["highwater", "fence", "install", target, *guard], check=True, capture_output=True)
+    guard = "--table", "bills", "--resource", "'bills/' || id"
+    subprocess.run(["highwater", "fence", "install", target, *guard], check=True, capture_output=True)
 
 
 class Line(Base):
@@ -57,33 +54,6 @@ class Bill(Base):
 class EagerBill(Base):
     __table__ = Bill.__table__
     lines = relationship(Line, order_by=Line.number, lazy="selectin", overlaps="lines")
-
-
-class Part(Base):
-    """Unlike a line, it has a guard."""
-
-    __tablename__ = "bill_parts"
-    bill = Column(ForeignKey("bills.id"), primary_key=True)
-    number = Column(Integer, primary_key=True)
-
-
-class Itemized(Base):
-    __table__ = Bill.__table__
-    parts = relationship(Part)
-
-
-class Versioned(Base):
-    __table__ = Bill.__table__
-    __mapper_args__ = {"version_id_col": __table__.c.version}
-
-
-class Noticed(Base):
-    """A bill whose changes in place SQLAlchemy notices."""
-
-    __table__ = sqlalchemy.Table(
-        "bills", sqlalchemy.MetaData(), Column("id", String, primary_key=True), Column("amount", Integer),
-        Column("tags", MutableList.as_mutable(JSON)),
-    )
 
 
 class Profile(Base):

@@ -84,6 +84,7 @@ class Holder:
     seal: object
     query: Callable[[str], Any]  # returns the first value
     read: Callable[[str], Any]
+    reset: Callable[[], object]  # ends its transaction, and discards what it has loaded
 
     def write(self, name: str, amount: int, serial: int = 0) -> None:
         """Update the first row or add a later one. A database notices no conflict between added rows."""
@@ -110,7 +111,8 @@ def dbapi(stack: ExitStack, database: str, level: str | None = None, connect: An
     stack.callback(lambda: getattr(connection, "open", True) and connection.close())
     _set_level(connection, database, level)
     query = partial(_first, connection.cursor())
-    return Holder(partial(highwater.dbapi.fenced, connection), connection, query, lambda name: query(latest(name)))
+    fenced = partial(highwater.dbapi.fenced, connection)
+    return Holder(fenced, connection, query, lambda name: query(latest(name)), connection.commit)
 
 
 def psycopg3(stack: ExitStack, database: str, level: str | None = None) -> Holder:
@@ -121,7 +123,8 @@ def django(stack: ExitStack, database: str, level: str | None = None) -> Holder:
     connection = stack.enter_context(closing(connections[database]))
     _set_level(connection, database, level)
     query = partial(_first, connection.cursor())
-    return Holder(partial(highwater.django.fenced, using=database), database, query, lambda name: query(latest(name)))
+    fenced = partial(highwater.django.fenced, using=database)
+    return Holder(fenced, database, query, lambda name: query(latest(name)), connection.commit)
 
 
 def engine(stack: ExitStack, database: str, level: str | None = None) -> Any:
@@ -142,16 +145,21 @@ def _read(session: Any, name: str, kept: list[Count]) -> Any:
     return kept[-1].amount
 
 
+def _reset(session: Any) -> None:
+    session.commit()
+    session.expire_all()
+
+
 def core(stack: ExitStack, database: str, level: str | None = None) -> Holder:
     connection = stack.enter_context(engine(stack, database, level).connect())
     query, fenced = partial(_query, connection), partial(highwater.sqlalchemy.fenced, connection)
-    return Holder(fenced, connection, query, lambda name: query(latest(name)))
+    return Holder(fenced, connection, query, lambda name: query(latest(name)), connection.commit)
 
 
 def orm(stack: ExitStack, database: str, level: str | None = None, expire: bool = True) -> Holder:
     session = stack.enter_context(Session(engine(stack, database, level), expire_on_commit=expire))
     fenced = partial(highwater.sqlalchemy.fenced, session)
-    return Holder(fenced, session, partial(_query, session), partial(_read, session, kept=[]))
+    return Holder(fenced, session, partial(_query, session), partial(_read, session, kept=[]), partial(_reset, session))
 
 
 def orm_without_expiry(stack: ExitStack, database: str, level: str | None = None) -> Holder:
@@ -175,7 +183,7 @@ def asyncpg(stack: ExitStack, database: str, level: str | None = None) -> Holder
 
     return Holder(
         fenced, fenced, lambda sql: complete(session.run_sync(_query, sql)),
-        lambda name: complete(session.run_sync(_read, name, kept)),
+        lambda name: complete(session.run_sync(_read, name, kept)), lambda: complete(session.run_sync(_reset)),
     )
 
 

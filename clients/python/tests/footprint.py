@@ -1,6 +1,7 @@
 """Uses every helper, and prints what the client has changed in other libraries. python_test.go provides the databases.
 
-The argument "first" imports the client before the libraries, and "last" imports it after them.
+The argument "first" imports the client before the libraries, and "last" imports it after them. "planted"
+makes changes that the check must find.
 """
 
 import asyncio
@@ -70,6 +71,17 @@ def use_every_helper() -> None:
     asyncio.run(with_asyncpg())
 
 
+def plant_changes() -> None:
+    import pymysql
+    from sqlalchemy import event, orm
+
+    from highwater import name_segment
+
+    sys.meta_path.append(importlib.machinery.BuiltinImporter)
+    pymysql.Connection.ping = name_segment
+    event.listen(orm.Session, "after_flush", name_segment)
+
+
 def main(order: str) -> None:
     machinery = import_machinery()
     if order == "first":
@@ -77,7 +89,7 @@ def main(order: str) -> None:
     for library in LIBRARIES:
         importlib.import_module(library)
     before = {name: value for name, value in members() if type(value) is type(is_ours)}
-    use_every_helper()
+    plant_changes() if order == "planted" else use_every_helper()
     after = dict(members())
     changes = [name for name, value in after.items() if is_ours(value) or "_highwater" in name]
     changes += [name for name, value in before.items() if after.get(name) is not value]

@@ -85,6 +85,10 @@ class Application:
     def increment(self):
         self.sql(f"UPDATE bills SET amount = {self.query() + 7} WHERE id = '{self.name}'")
 
+    def prepare(self, is_explicit):
+        if not is_explicit:
+            self.target.commit()
+
     def claim(self, lease):
         verb = "SELECT" if self.database == "postgresql" else "CALL"
         self.sql(f"{verb} fence.enter('{lease.resource}', {lease.token}, '{lease.holder}')")
@@ -211,10 +215,12 @@ class SQLAlchemy(Application):
         return highwater.sqlalchemy.fenced(self.target, lease)
 
     def outer(self):
-        if self.variant:
-            return self.target.begin()
-        self.target.begin()
-        return self.transaction()
+        return self.target.begin()
+
+    def prepare(self, is_explicit):
+        self.target.flush()
+        super().prepare(is_explicit)
+        self.target.expire_all()
 
     def savepoint(self):
         return self.target.begin_nested()

@@ -34,14 +34,6 @@ class Order(Base):
     amount = Column(Integer)
 
 
-class Draft(Base):
-    """No table of this name has triggers. On MariaDB, one in another database would count too."""
-
-    __tablename__ = "drafts"
-    id = Column(String(32), primary_key=True)
-    amount = Column(Integer)
-
-
 class Receipt(Base):
     __tablename__ = "receipts"
     id = Column(String(32), primary_key=True)
@@ -183,31 +175,3 @@ class Helpers(unittest.TestCase):
                     self.assertRaises(highwater.StaleToken, with_dbapi(database, stalled).__enter__)
                 if database in queues:
                     self.assertRaisesRegex(DBAPIError, "fence|unsafe use", database.run, add(order, 1))
-
-
-class UsedSessions(unittest.TestCase):
-    def save_outdated(self, database: Database, model: Any) -> None:
-        name, table = uuid.uuid4().hex, model.__tablename__
-        database.run(f"INSERT INTO {table} VALUES ('{name}', 100)")
-        with Session(database.engine) as session:
-            row = session.get(model, name)
-            with client.hold(name) as lease, with_dbapi(database, lease) as execute:
-                execute(f"UPDATE {table} SET amount = 105 WHERE id = '{name}'")
-            row.amount += 7
-            with client.hold(name) as lease, fenced(session, lease):
-                session.add(Receipt(id=name))
-
-    def test_an_outdated_change_is_refused_in_any_table_under_a_cooperative_guard(self) -> None:
-        for database in cooperative + mixed:
-            with self.subTest(database, mixed=database in mixed):
-                self.assertRaisesRegex(highwater.BadRequest, "Draft.amount", self.save_outdated, database, Draft)
-                self.assertEqual(database.run("SELECT amount FROM drafts"), 105)
-
-    def test_a_table_with_an_exempt_operation_counts_as_guarded(self) -> None:
-        for database in queues:
-            with self.subTest(database):
-                self.assertRaisesRegex(highwater.BadRequest, "Order.amount", self.save_outdated, database, Order)
-
-    def test_the_cooperative_guard_of_another_mariadb_database_does_not_count(self) -> None:
-        self.save_outdated(database := Database("mysql", "--table receipts --resource id"), Draft)
-        self.assertEqual(database.run("SELECT amount FROM drafts"), 107)

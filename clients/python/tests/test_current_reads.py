@@ -1,7 +1,6 @@
 """Nothing that a fenced block reads predates its claim. python_test.go provides the databases."""
 
 import unittest
-import uuid
 from contextlib import ExitStack, closing, suppress
 from functools import partial
 from typing import Any
@@ -11,17 +10,15 @@ import django as framework
 import sqlalchemy
 from django.db import connections, models, transaction
 from django.test import override_settings
-from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
-from sqlalchemy.orm import Session, relationship, selectinload
+from sqlalchemy.orm import Session
 
 import highwater
 import highwater.sqlalchemy
 import highwater.testing
-from counters import ASYNCPG, Base, Count, Helper, core, dbapi, django, engine, latest, new_counter, orm, run, unaware
+from counters import Count, core, dbapi, django, engine, latest, new_counter, run, unaware
 from writers import SERVERS
 
 OUTDATED = "fence outdated snapshot|could not serialize"  # from PostgreSQL
-OWNERS: list[Helper] = [dbapi, core, orm]  # these end a transaction that they find open
 
 framework.setup()
 client = highwater.testing.Client()
@@ -36,12 +33,6 @@ class Row(models.Model):
         db_table = "counts"
 
 
-class Note(Base):
-    __tablename__ = "notes"
-    note = sqlalchemy.Column(sqlalchemy.String(64), primary_key=True)
-    counts = relationship(Count, primaryjoin="foreign(Count.name) == Note.note", lazy="raise", viewonly=True)
-
-
 def rival_adds(database: str, name: str, amount: int, serial: int = 0) -> None:
     with ExitStack() as stack:
         dbapi(stack, database).add(client.take_over(f"counts/{name}"), amount, serial)
@@ -52,89 +43,6 @@ def has_note(database: str, name: str) -> bool:
 
 
 class Snapshots(unittest.TestCase):
-    def test_an_older_snapshot_with_pending_writes_is_refused_with_a_remedy(self) -> None:
-        for database in SERVERS:
-            for helper in OWNERS:
-                with self.subTest((database, helper)), ExitStack() as stack:
-                    holder, name = helper(stack, database, "REPEATABLE READ"), new_counter(database)
-                    rival_adds(database, name, 0)
-                    holder.read(name)
-                    holder.query(f"INSERT INTO notes VALUES ('{name}')")
-                    rival_adds(database, name, 5)
-                    lease = client.take_over(f"counts/{name}")
-                    self.assertRaisesRegex(Exception, f"commit before the block|{OUTDATED}", holder.add, lease, 7)
-                    holder.seal.rollback()
-                    holder.add(lease, 7)
-                    self.assertEqual((run(database, latest(name)), has_note(database, name)), (112, False))
-
-    def test_pending_writes_without_an_older_snapshot_share_the_blocks_outcome(self) -> None:
-        for database, level, sealed in [
-            ("mysql", "REPEATABLE READ", False), ("mysql", "REPEATABLE READ", True), ("mysql", "READ COMMITTED", False),
-            ("postgresql", "READ COMMITTED", False), ("postgresql", "SERIALIZABLE", True),
-        ]:
-            for helper in dbapi, orm:
-                for fails in True, False:
-                    with self.subTest((database, level, sealed, helper, fails)), ExitStack() as stack:
-                        holder, name = helper(stack, database, level), new_counter(database)
-                        lease = stack.enter_context(client.hold(f"counts/{name}", seal=holder.seal if sealed else None))
-                        holder.query(f"INSERT INTO notes VALUES ('{name}')")
-                        with suppress(KeyError), holder.fenced(lease):
-                            holder.write(name, 107)
-                            if fails:
-                                raise KeyError
-                        outcome = run(database, latest(name)), has_note(database, name)
-                        self.assertEqual(outcome, (100, False) if fails else (107, True))
-
-    def test_a_write_that_returns_rows_is_rolled_back_with_the_block(self) -> None:
-        for helper in OWNERS[1:]:
-            with self.subTest(helper), ExitStack() as stack:
-                holder, name = helper(stack, "mysql"), new_counter("mysql")
-                rival_adds("mysql", name, 0)
-                holder.query(f"INSERT INTO notes VALUES ('{name}') RETURNING note")
-                with suppress(KeyError), holder.fenced(client.take_over(f"counts/{name}")):
-                    raise KeyError
-                self.assertFalse(has_note("mysql", name))
-
-    def test_a_rejected_token_commits_no_pending_write(self) -> None:
-        for helper in OWNERS:
-            with self.subTest(helper), ExitStack() as stack:
-                holder, name = helper(stack, "mysql"), new_counter("mysql")
-                stalled = unaware(client.take_over(f"counts/{name}"))
-                rival_adds("mysql", name, 5)
-                holder.query(f"INSERT INTO notes VALUES ('{name}') RETURNING note")
-                self.assertRaises(highwater.StaleToken, holder.add, stalled, 7)
-                self.assertFalse(has_note("mysql", name))
-
-    def test_a_row_lock_from_before_the_block_is_kept(self) -> None:
-        with ExitStack() as stack:
-            holder, name, other = orm(stack, "mysql"), new_counter("mysql"), new_counter("mysql")
-            lock = f"SELECT amount FROM counts WHERE name = '{other}' FOR UPDATE"
-            holder.query(lock)
-            with holder.fenced(client.take_over(f"counts/{name}")):
-                self.assertRaisesRegex(Exception, "Lock wait timeout", run, "mysql", f"{lock} NOWAIT")
-
-    def test_a_transaction_can_insert_a_resource_and_then_claim_it(self) -> None:
-        for helper in OWNERS:
-            with self.subTest(helper), ExitStack() as stack:
-                holder, name = helper(stack, "mysql"), uuid.uuid4().hex
-                holder.read(new_counter("mysql"))
-                holder.query(f"INSERT INTO counts VALUES ('{name}', 0, 100)")
-                holder.add(client.take_over(f"counts/{name}"), 7)
-                self.assertEqual(run("mysql", latest(name)), 107)
-
-    def test_a_refused_insert_does_not_excuse_an_older_snapshot(self) -> None:
-        for sealed in False, True:
-            with self.subTest(sealed=sealed), ExitStack() as stack:
-                holder, name = dbapi(stack, "mysql"), new_counter("mysql")
-                holder.query(f"INSERT INTO notes VALUES ('{name}')")
-                holder.read(name)
-                rival_adds("mysql", name, 5)
-                lease = client.take_over(f"counts/{name}")
-                if sealed:
-                    dbapi(stack, "mysql").add(lease, 0)
-                self.assertRaisesRegex(Exception, "fence unclaimed", holder.write, name, 0, serial=1)
-                self.assertRaisesRegex(highwater.BadRequest, "older snapshot", holder.add, lease, 7)
-
     def test_a_block_sees_what_its_lease_wrote_on_another_connection(self) -> None:
         for database in SERVERS:
             with self.subTest(database), ExitStack() as stack:
@@ -143,6 +51,8 @@ class Snapshots(unittest.TestCase):
                 lease = stack.enter_context(client.hold(f"counts/{name}", seal=second.seal))
                 second.read(name)
                 first.add(lease, 5, serial=1)
+                self.assertRaisesRegex(highwater.BadRequest, "Commit or roll back", second.add, lease, 7, serial=2)
+                second.seal.rollback()
                 second.add(lease, 7, serial=2)
                 self.assertEqual(run(database, latest(name)), 112)
 
@@ -155,13 +65,13 @@ class Snapshots(unittest.TestCase):
             first.add(lease, 5, serial=1)
             self.assertRaisesRegex(highwater.BadRequest, "older snapshot", second.add, lease, 7, serial=2)
 
-    def test_an_earlier_postgresql_guard_needs_a_seal_before_pending_writes(self) -> None:
+    def test_an_earlier_postgresql_guard_needs_a_seal_before_a_snapshot(self) -> None:
         query = "highwater._sql.postgresql.PostgreSQL._FINDS_MISSED_WRITES"
         self.enterContext(mock.patch(query, "SELECT 1 WHERE false"))
         with ExitStack() as stack:
             holder, name = dbapi(stack, "postgresql", "REPEATABLE READ"), new_counter("postgresql")
-            holder.query(f"INSERT INTO notes VALUES ('{name}')")
-            with self.assertRaisesRegex(highwater.BadRequest, "seal first"):
+            holder.read(name)
+            with self.assertRaisesRegex(highwater.BadRequest, "older snapshot"):
                 holder.add(client.take_over(f"counts/{name}"), 7)
 
     def test_a_restart_keeps_the_isolation_level(self) -> None:
@@ -190,7 +100,8 @@ class Snapshots(unittest.TestCase):
 
     def test_a_transaction_that_a_session_did_not_begin_is_never_committed(self) -> None:
         with ExitStack() as stack:
-            connection, name = stack.enter_context(engine(stack, "mysql").connect()), new_counter("mysql")
+            connection = stack.enter_context(engine(stack, "mysql", "READ COMMITTED").connect())
+            name = new_counter("mysql")
             connection.begin()
             connection.exec_driver_sql(f"INSERT INTO notes VALUES ('{name}')")
             with Session(connection) as session:
@@ -221,22 +132,6 @@ class Caches(unittest.TestCase):
     def fenced(self, session: Any) -> Any:
         return highwater.sqlalchemy.fenced(session, client.take_over(f"counts/{self.name}"))
 
-    def test_a_loaded_object_is_current_and_stays_usable_after_its_session(self) -> None:
-        with Session(self.engine, expire_on_commit=False) as session:
-            count = session.get(Count, (self.name, 0))
-            rival_adds("postgresql", self.name, 5)
-            with self.fenced(session):
-                pass
-        self.assertEqual(count.amount, 105)
-
-    def test_changes_that_are_not_flushed_survive(self) -> None:
-        with Session(self.engine) as session:
-            session.get(Count, (self.name, 0)).amount = 107
-            session.add(Note(note=self.name))
-            with self.fenced(session):
-                pass
-        self.assertEqual((run("postgresql", latest(self.name)), has_note("postgresql", self.name)), (107, True))
-
     def test_a_routing_session_reads_from_the_guarded_database(self) -> None:
         primary, replica = self.engine, engine(self.stack, "sqlite")  # which lacks the row
 
@@ -265,16 +160,3 @@ class Caches(unittest.TestCase):
             with highwater.django.fenced(client.take_over(f"counts/{self.name}"), using="postgresql"):
                 self.assertEqual(found().get().amount, 100)
             self.assertFalse(found().exists())
-
-
-class Asyncio(unittest.IsolatedAsyncioTestCase):
-    async def test_loaded_attributes_and_relationships_are_current_without_another_await(self) -> None:
-        pool, name = create_async_engine(ASYNCPG), new_counter("postgresql")
-        self.addAsyncCleanup(pool.dispose)
-        run("postgresql", f"INSERT INTO notes VALUES ('{name}')")
-        session = await self.enterAsyncContext(AsyncSession(pool, expire_on_commit=False))
-        note = await session.get(Note, name, options=[selectinload(Note.counts)])
-        rival_adds("postgresql", name, 5)
-        rival_adds("postgresql", name, 1, serial=1)
-        async with highwater.sqlalchemy.fenced_async(session, client.take_over(f"counts/{name}")):
-            self.assertEqual(sorted(count.amount for count in note.counts), [105, 106])

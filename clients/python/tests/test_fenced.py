@@ -129,7 +129,7 @@ class Blocking(unittest.TestCase):
             with self.subTest(database), engine.connect() as db:
                 self.assert_fences(database, partial(highwater.sqlalchemy.fenced, db), inserter(db.exec_driver_sql))
             with self.subTest(database, orm=True), Session(engine) as session:
-                session.query(Payment).count()  # begins a transaction implicitly
+                session.execute(sqlalchemy.select(1))  # begins a transaction implicitly
                 self.assert_fences(
                     database, partial(highwater.sqlalchemy.fenced, session),
                     lambda invoice, amount: session.add(Payment(invoice=invoice, amount=amount)),

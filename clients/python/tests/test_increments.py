@@ -17,8 +17,6 @@ import psycopg2.errors
 import highwater
 import highwater.testing
 from counters import LEVELS, Helper, asyncpg, dbapi, helpers, latest, new_counter, orm_without_expiry, run, unaware
-from highwater._sql.guard import Guard
-from highwater._sql.mysql import MySQL
 from highwater._sql.postgresql import PostgreSQL
 
 SEED = 1
@@ -53,25 +51,30 @@ class Turns:
         elif earlier_read == "the counter" and not self.reads_lock:
             holder.read(self.name)
         self.wake()
-        if style == "sealed":
-            with self.client.hold(resource, seal=holder.seal) as lease:
-                amount = holder.read(self.name)
-                if not self.reads_lock:
-                    self.wake()
+        try:
+            self.increment(style)
+        except (highwater.BadRequest, psycopg.errors.SerializationFailure, psycopg2.errors.SerializationFailure):
+            if earlier_read == "nothing":
+                raise
+            holder.reset()
+            self.increment(style)
+        self.acknowledged += 1
+        holder.reset()
+        self.wake()
+
+    def increment(self, style: str) -> None:
+        holder, resource = self.holder, f"counts/{self.name}"
+        with self.client.hold(resource, seal=holder.seal if style == "sealed" else None) as lease, ExitStack() as stack:
+            if style == "sealed":
+                amount = holder.query(latest(self.name))
+                holder.reset()
+                self.wake()
                 with holder.fenced(lease):
                     holder.write(self.name, amount + 1, next(self.serials))
-        else:
-            with self.client.hold(resource) as lease, ExitStack() as stack:
+            else:
                 if style == "contended" and self.database in LOCK_WAITS:
                     stack.enter_context(self.commits_when_waited_for())
-                try:
-                    holder.add(lease, 1, next(self.serials))
-                except (psycopg.errors.SerializationFailure, psycopg2.errors.SerializationFailure):
-                    if earlier_read == "nothing":  # otherwise the helper cannot know what a restart would lose
-                        raise
-                    holder.add(lease, 1, next(self.serials))
-        self.acknowledged += 1
-        self.wake()
+                holder.add(lease, 1, next(self.serials))
 
     def wake(self, before_commit: Any = lambda: None) -> None:
         try:
@@ -136,10 +139,12 @@ class Increments(Case):
             guard._checked = True
             await enter_all()
 
+        any_objects = mock.patch("highwater.sqlalchemy._entry.require_no_objects")
+        any_transaction = mock.patch("highwater.dbapi._connection.has_begun", return_value=False)
         cases: list[tuple[Any, Helper, str, str]] = [
-            (mock.patch("highwater.sqlalchemy._objects.Objects.enter"), orm_without_expiry, "sqlite", "SERIALIZABLE"),
-            (mock.patch("highwater.sqlalchemy._objects.Objects.enter"), asyncpg, "postgresql", "READ COMMITTED"),
-            (mock.patch.object(MySQL, "present", Guard.present), dbapi, "mysql", "REPEATABLE READ"),
+            (any_objects, orm_without_expiry, "sqlite", "SERIALIZABLE"),
+            (any_objects, asyncpg, "postgresql", "READ COMMITTED"),
+            (any_transaction, dbapi, "mysql", "REPEATABLE READ"),
             (mock.patch.object(PostgreSQL, "present", any_snapshot), dbapi, "postgresql", "REPEATABLE READ"),
             (mock.patch("highwater._seal.sealers", return_value=[]), dbapi, "postgresql", "READ COMMITTED"),
         ]

@@ -172,6 +172,8 @@ class Pragmas(unittest.TestCase):
 
     def test_a_refusal_keeps_the_open_transaction(self) -> None:
         with self.application(dbapi, "PRAGMA foreign_keys = ON", *stamp()) as app:
+            app.driver.isolation_level = None
+            app.execute("BEGIN")
             app.execute("UPDATE notes SET text = 'new'")
             with self.assertRaisesRegex(highwater.BadRequest, "recursive_triggers"), app.fenced(self.lease):
                 self.fail("the block ran")

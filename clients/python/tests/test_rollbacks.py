@@ -64,11 +64,9 @@ def interrupted() -> Interrupted:
 
 class Blocking(unittest.TestCase):
     def test_an_unread_result_closes_the_connection_and_keeps_the_error(self) -> None:
-        for joined, error in product([False, True], [KeyError, MySQLdb.DataError, None]):
-            with self.subTest((joined, error)), ExitStack() as stack:
+        for error in KeyError, MySQLdb.DataError, None:
+            with self.subTest(error), ExitStack() as stack:
                 writer = mysqlclient(stack, "mysql")
-                if joined:
-                    writer.target.begin()
                 with self.assertRaises(Exception) as caught, writer.fenced(writer.take_over()):
                     writer.pay(1)
                     cursor = unread(writer.target)
@@ -100,8 +98,9 @@ class Blocking(unittest.TestCase):
             with self.subTest((is_orm, joined, nested)), ExitStack() as stack:
                 writer = alchemy(stack, "mysql", is_orm, interrupted)
                 lease = writer.take_over()
+                outer = stack.enter_context(ExitStack())
                 if joined:
-                    writer.target.begin()
+                    outer.enter_context(writer.target.begin())
                 with ExitStack() as fault, self.assertRaises(KeyError), writer.fenced(lease):
                     writer.pay(1)
                     if nested:
@@ -110,7 +109,7 @@ class Blocking(unittest.TestCase):
                     fault.enter_context(mock.patch.object(Interrupted, "fails", True))
                     raise KeyError
                 if joined:
-                    self.assertRaises(sqlalchemy.exc.PendingRollbackError, writer.target.commit)
+                    self.assertRaises(sqlalchemy.exc.PendingRollbackError, outer.close)
                     writer.target.rollback()
                 with writer.fenced(lease):
                     writer.pay(2)
@@ -210,13 +209,13 @@ class Blocking(unittest.TestCase):
                 highwater.dbapi.fenced(connection, client.take_over("open")).__enter__()
 
     def test_a_lost_savepoint_closes_the_connection_only_if_the_block_continued(self) -> None:
-        for helper, continues in product([dbapi, mysqlclient, orm], [False, True]):
-            with self.subTest((helper, continues)), ExitStack() as stack:
-                writer = helper(stack, "mysql")
+        for continues in False, True:
+            with self.subTest(continues), ExitStack() as stack:
+                writer = orm(stack, "mysql")
                 writer.execute("CREATE TEMPORARY TABLE failures (n int)")  # which lasts as long as the connection
                 writer.target.commit()
-                writer.target.begin()
-                with self.assertRaisesRegex(Exception, "1213"), writer.fenced(writer.take_over()):
+                lease = writer.take_over()
+                with self.assertRaisesRegex(Exception, "1213"), writer.target.begin(), writer.fenced(lease):
                     writer.pay(1)
                     writer.execute("ROLLBACK")  # as a deadlock does; blocks.py has real ones
                     if continues:

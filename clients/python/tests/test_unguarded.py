@@ -106,7 +106,8 @@ class Unguarded(unittest.TestCase):
                         session.execute(text("SET @unrelated = 1"))
                     session.get(Invoice, "B-1042").amount = 1
                 self.assert_guarded(connection)
-                with unguarded(connection):
+                self.assertRaisesRegex(highwater.BadRequest, "with connection.begin", unguarded(connection).__enter__)
+                with connection.begin_nested(), unguarded(connection):
                     connection.execute(update(Invoice).values(amount=Invoice.amount + 1))
                 self.assert_guarded(connection)
                 self.assertEqual(connection.scalar(select(Invoice.amount)), 2)

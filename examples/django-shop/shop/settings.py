@@ -3,8 +3,6 @@
 import os
 import secrets
 
-os.environ.setdefault("HIGHWATER_PYTHON_STRICT", "true")  # before anything imports highwater
-
 DEBUG = True
 SECRET_KEY = secrets.token_urlsafe()
 INSTALLED_APPS = ["shop", "highwater"]  # highwater lets tests load fixtures into guarded tables, and flush them

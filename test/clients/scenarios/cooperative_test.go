@@ -10,9 +10,7 @@ import (
 
 func TestPythonFencesSharedTables(t *testing.T) {
 	t.Parallel()
-	env := pythonDatabases(t)
-	unittest(t, env, "test_cooperative")
-	unittest(t, append(env, strict), "test_cooperative.Helpers")
+	unittest(t, pythonDatabases(t), "test_cooperative")
 }
 
 func TestTypeScriptFencesSharedTables(t *testing.T) {

@@ -42,7 +42,7 @@ func TestJobsPageFindsAndRemovesALateWrite(t *testing.T) {
 	execute(`CREATE USER app PASSWORD 'app';
 		CREATE TABLE orders (id serial PRIMARY KEY, billed boolean DEFAULT false, error text);
 		CREATE TABLE charges (order_id int, amount int); GRANT ALL ON orders, charges TO app`)
-	env := []string{startCluster(t, 1).via(0), strict, "PYTHONPATH=" + testkit.Path("clients/python/src"),
+	env := []string{startCluster(t, 1).via(0), "PYTHONPATH=" + testkit.Path("clients/python/src"),
 		"DATABASE_URL=" + strings.Replace(admin, "postgres:secret", "app:app", 1)}
 	shell := func(script string) *exec.Cmd {
 		script = strings.NewReplacer("postgres://admin@localhost/shop_test", "'"+admin+"'", "python ", python+" ").Replace(script)

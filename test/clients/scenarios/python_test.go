@@ -11,9 +11,6 @@ import (
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-// strict selects the mode in which the client changes no other library.
-const strict = "HIGHWATER_PYTHON_STRICT=true"
-
 // unittest runs modules of python/tests.
 func unittest(t *testing.T, env []string, modules ...string) {
 	args := []string{"env", "-C", testkit.Path("clients/python/tests"), python, "-m", "unittest"}
@@ -47,8 +44,8 @@ func TestPythonHoldsLeasesAndFencesWrites(t *testing.T) {
 
 func TestPythonTransactionsMatchTheLibrarysOwn(t *testing.T) {
 	t.Parallel()
-	unittest(t, pythonDatabases(t), andInFull(t, "test_own_transaction test_objects test_outdated test_recipes test_unguarded",
-		"test_mappings test_seal_limits")...)
+	unittest(t, pythonDatabases(t), andInFull(t, "test_own_transaction test_recipes test_unguarded",
+		"test_seal_limits")...)
 }
 
 func TestPythonRandomProgramsMatchTheLibrarysOwn(t *testing.T) {
@@ -58,22 +55,14 @@ func TestPythonRandomProgramsMatchTheLibrarysOwn(t *testing.T) {
 	unittest(t, append(pythonDatabases(t), "PROGRAM_COUNT="+count, "PROGRAM_RELEASE="+release), "test_equivalence")
 }
 
-func TestPythonStrictModeRefusesWhatItCannotKnow(t *testing.T) {
+func TestPythonRefusesWhatItCannotKnow(t *testing.T) {
 	t.Parallel()
-	env := append(pythonDatabases(t), strict)
-	unittest(t, env, andInFull(t, "test_strict", `test_libraries.Fixture test_libraries.Page
-		test_current_reads.Caches.test_django_reads_from_the_guarded_database
-		test_unguarded.Unguarded.test_the_manuals_fixture_fills_and_empties_a_guarded_table`)...)
-	if testkit.ByTier(t, false, false, true) {
-		unittest(t, append(env, "PROGRAM_COUNT=4"), "test_recipes", "test_equivalence")
-		run(t, env, python, testkit.Path("clients/python/tests/django_suite.py"))
-	}
+	unittest(t, pythonDatabases(t), "test_strict", "test_pending")
 }
 
 func TestPythonServicesKeepTheirBehaviour(t *testing.T) {
 	t.Parallel()
-	unittest(t, pythonDatabases(t), "test_bystanders", "test_lingering", "test_libraries", "test_reservations", "test_readers",
-		"test_once")
+	unittest(t, pythonDatabases(t), "test_lingering", "test_libraries", "test_reservations", "test_readers", "test_once")
 }
 
 func TestCeleryApplicationsKeepTheirBehaviour(t *testing.T) {
@@ -86,7 +75,6 @@ func TestPythonKeepsWhatSQLiteStatementsDo(t *testing.T) {
 	testkit.Requires(t, python)
 	t.Parallel()
 	unittest(t, nil, "test_pragmas")
-	unittest(t, []string{strict}, "test_pragmas")
 }
 
 func TestPythonServersLoseNoWrite(t *testing.T) {
@@ -95,7 +83,6 @@ func TestPythonServersLoseNoWrite(t *testing.T) {
 	env := pythonDatabases(t)
 	if testkit.ByTier(t, false, false, true) {
 		unittest(t, env, "test_servers", "test_fastapi")
-		unittest(t, append(env, strict), "test_servers", "test_fastapi")
 		return
 	}
 	unittest(t, env, "test_servers.Servers.test_uvicorn")

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterab
 from functools import partial
 from typing import Any, Self
 
-from . import _arguments, _imports, _once, _seal, _sequences
+from . import _arguments, _once, _seal, _sequences
 from ._arguments import Duration
 from ._errors import HighwaterError, LeaseLost
 from ._holding.hold import Hold, finish
@@ -19,7 +19,6 @@ from ._scope import async_scope, scope
 from ._system import background, events
 from ._system.background import Job
 from ._system.events import Events, Listener, log
-from ._system.native import tick
 from ._transport import api, settings
 from ._transport.api import LeaseInfo
 from ._transport.failover import Cluster, Sender
@@ -62,7 +61,6 @@ class _BaseClient:
         self._listener = events.checked(listener)
         self._runtimes = _Runtimes()
         self._cluster_id: Hashable = frozenset(self._endpoints)
-        _imports.record_imported()
 
     def _connect(self, events: Events) -> Sender:
         return Cluster([Pool(base, self._key, self._tls) for base in self._endpoints], events)
@@ -107,10 +105,7 @@ class _BaseClient:
 
     async def _acquire[L: BaseLease](self, hold: Hold[L], seal: object, task: asyncio.Task[Any] | None) -> L:
         sealers = _seal.sealers(seal, asynchronous=bool(task))
-        lease = await _seal.acquire(hold, sealers, task)
-        lease._sealed_at = tick() if sealers else 0
-        _imports.holding(lease)
-        return self._logged(lease)
+        return self._logged(await _seal.acquire(hold, sealers, task))
 
     async def _send[T](self, request: Request[T]) -> T:
         with self._runtime().call():

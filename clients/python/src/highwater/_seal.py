@@ -8,7 +8,7 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from functools import partial
 from typing import Any
 
-from . import _strict, dbapi
+from . import dbapi
 from ._errors import BadRequest, GuardBusy
 from ._holding import proxy
 from ._holding.hold import Hold
@@ -96,8 +96,7 @@ def _sealer(target: Any, asynchronous: bool) -> Sealer:
         return lambda lease: asyncio.to_thread(request, lease) if asynchronous else request(lease)
     if "sqlalchemy" in packages:
         from . import sqlalchemy
-        if _strict.ENABLED:
-            sqlalchemy._check_strictly(target)
+        sqlalchemy._check_seal(target)
         return partial(sqlalchemy._seal_async if asynchronous else sqlalchemy._seal, target)
     alias = getattr(target, "alias", None) if "django" in packages else target
     if isinstance(alias, str) and "django.db" in sys.modules:

@@ -18,7 +18,7 @@ from django.db import connection, models, transaction
 from django.http import HttpRequest, HttpResponse
 from django.urls import path
 from fastapi import Depends, FastAPI
-from sqlalchemy import Column, Integer, String, create_engine, text
+from sqlalchemy import Column, Integer, String, create_engine, select, text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session, declarative_base
 
@@ -111,7 +111,7 @@ async def asynchronous(
 ) -> None:
     target = {"own": session, "engine": async_engine}.get(seal)
     async with async_client.hold(f"counts/{name}", ttl=3600, wait=wait, seal=target) as lease:
-        amount = (await session.get(Count, name)).amount
+        amount = await session.scalar(select(Count.amount).filter_by(name=name))
         await asyncio.sleep(WORK)
         async with highwater.sqlalchemy.fenced_async(session, lease):
             (await session.get(Count, name)).amount = amount + 1

@@ -17,8 +17,6 @@ from .transaction import Claims
 
 MARGIN = 1 / 8  # of the TTL; covers clock drift and the time to stop
 
-held: set[object] = set()  # the leases whose blocks are running in this process
-
 
 class BaseLease(ABC):
     """What `Lease` and `AsyncLease` share. Use it to annotate a function that accepts either."""
@@ -41,8 +39,6 @@ class BaseLease(ABC):
         self._max_hold = self._limit = math.inf  # the latter is when the former has passed
         self._cause: LeaseLost | None = None
         self._renewal_error: HighwaterError | None = None
-        self._sealed_at = 0  # the tick at which hold finished its seals, if it had any
-        self._sealed_run = 0  # the same moment, in SQLAlchemy's count of queries
         self._claims = Claims()
         self._commit_note = ""  # for the error of a hold that is lost after a fenced block may have committed
 
@@ -89,7 +85,6 @@ class BaseLease(ABC):
 
     def _release(self) -> None:
         self._released = True
-        held.discard(self)
         self._notify()
 
     def _lose(self, cause: LeaseLost) -> None:

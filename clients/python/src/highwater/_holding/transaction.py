@@ -15,11 +15,10 @@ from weakref import WeakSet
 from .._system.background import Caller, Job, is_current_thread
 
 # A fate is empty while the transaction is open, and "decided" if the application knows how it ended.
-Fate = Literal["", "decided", "rolled back", "closed", "unknown"]
+Fate = Literal["", "decided", "closed", "unknown"]
 Wait = Callable[[Job[None]], object]  # how a blocking method of a library waits
 _LOSSES = {
     "closed": "were lost: their session or connection was closed without a commit",
-    "rolled back": "were rolled back after their block had ended, by the application or by its connection pool",
     "unknown": "may be lost: their connection was closed, and its driver does not show whether it had committed",
 }
 

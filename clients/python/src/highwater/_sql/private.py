@@ -16,7 +16,10 @@ def _reader(*paths: str) -> Callable[[Any], Any]:
         try:
             return get(owner)
         except AttributeError as error:
-            raise Refusal(f"this version of the database library is not supported: {error}") from None
+            raise Refusal(
+                f"this version of the database library is not supported: {error}. Upgrade highwater, or install a "
+                "version that docs/reference/tested.md lists"
+            ) from None
 
     return read
 
@@ -32,8 +35,6 @@ test_state = _reader("_TestState")
 entered_transaction = _reader("_trans_context_manager")  # the one that a `with` statement will end
 joined_connections = _reader("_connections")  # each with its transaction, and whether the session commits that
 is_flushing, mapper_registries = _reader("_flushing"), _reader("_all_registries")
-query_origin = _reader("load_options._lazy_loaded_from", "query._with_options")  # a lazy load's parent, and the options
-outer_query_path, yield_per = _reader("compile_state.current_path.path"), _reader("_yield_per")
 
 
 def wrap_asyncpg_ends(transaction: Any, wrap: Callable[[Any], Any]) -> None:
@@ -63,32 +64,12 @@ def ending_methods(connection: Any) -> list[str]:
 def on_checkin(pooled: Any, callback: Callable[[Any], None]) -> None:
     """Call back once with the DB-API connection, after its pool has rolled it back and before anybody else gets it.
 
-    SQLAlchemy resets an isolation level in this way. A listener would change the pool, which strict mode must not.
+    SQLAlchemy resets an isolation level in this way. A listener would change the application's pool.
     """
     if record := _reader("_connection_record")(pooled):  # a detached connection has none
         callbacks = _reader("finalize_callback")(record)
         if callback not in callbacks:
             callbacks.append(callback)
-
-
-def flushed_states(transaction: Any) -> list[Any]:
-    return [state for name in ("_new", "_dirty", "_deleted") for state in _reader(name)(transaction)]
-
-
-def next_run() -> int:
-    """Return a number above the `runid` of every object that has been loaded, and below those of later ones."""
-    return int(_reader("_new_runid")(sys.modules["sqlalchemy.orm.loading"])())
-
-
-@contextmanager
-def translating(connection: Any, schemas: Any) -> Iterator[None]:
-    """Set a Connection's schema_translate_map. `execution_options` could not remove it again."""
-    options = _reader("_execution_options")(connection)
-    connection._execution_options = options.union({"schema_translate_map": schemas})
-    try:
-        yield
-    finally:
-        connection._execution_options = options
 
 
 def sessions() -> list[Any]:
@@ -100,15 +81,6 @@ def table_binds(session: Any) -> list[Any]:
     return list((session.binds if "binds" in vars(session) else _reader("_Session__binds")(session)).values())
 
 
-def wrap_autobegin(kind: Any, wrap: Callable[[Any], Any]) -> None:
-    kind._autobegin = wrap(_reader("_autobegin")(kind))
-
-
-def borrow_connections(scratch: Any, session: Any) -> None:
-    """Let a second Session query on the first one's connections, without beginning or ending a transaction."""
-    scratch.get_bind, scratch._connection_for_bind = session.get_bind, _reader("_connection_for_bind")(session)
-
-
 @contextmanager
 def as_if_flushing(session: Any) -> Iterator[None]:
     flushing, session._flushing = is_flushing(session), True  # SQLAlchemy's routing recipe tests this
@@ -116,14 +88,3 @@ def as_if_flushing(session: Any) -> Iterator[None]:
         yield
     finally:
         session._flushing = flushing
-
-
-def unconnected_copy(connection: Any) -> Any:
-    """Copy the settings of a PyMySQL connection, but not its socket, or what a wrapper or pool has added."""
-    kind = sys.modules["pymysql.connections"].Connection
-    other = kind.__new__(kind)
-    vars(other).update({name: value for name, value in vars(connection).items() if not hasattr(kind, name)})
-    for name in "_sock", "_rfile", "_result":
-        _reader(name)(connection)
-        setattr(other, name, None)
-    return other

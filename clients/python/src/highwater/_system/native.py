@@ -4,7 +4,6 @@ gevent and eventlet replace threads with greenlets, and tests replace the clock.
 """
 
 import importlib.util
-import itertools
 import selectors
 import sys
 import threading
@@ -29,7 +28,6 @@ _select, _thread, _time = map(_unpatched, ("select", "_thread", "time"))
 unix_ns: Callable[[], int] = _time.time_ns
 thread_id: Callable[[], int] = _thread.get_ident
 new_lock: Callable[[], threading.Lock] = _thread.allocate_lock
-tick: Callable[[], int] = itertools.count(1).__next__  # orders events in the process, at less cost than a clock
 
 
 def now() -> float:

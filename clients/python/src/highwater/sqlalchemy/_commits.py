@@ -11,7 +11,7 @@ from typing import Any
 from sqlalchemy import event
 
 from .._sql.block import Block, ended_inside
-from .._sql.history import commits_on_mysql
+from .._sql.statements import commits_on_mysql
 
 
 @contextmanager

@@ -32,7 +32,7 @@ def writer(session: Any, has_guard: Callable[[Any], bool]) -> Any:
     if len(binds) > 1:
         found = []
         for bind in binds:
-            if bind.engine in _guarded or has_guard(session.connection(bind_arguments={"bind": bind})):
+            if bind.engine in _guarded or _probe(session, bind, has_guard):
                 _guarded.add(bind.engine)
                 found.append(bind)
                 if [bind] == default:
@@ -43,6 +43,19 @@ def writer(session: Any, has_guard: Callable[[Any], bool]) -> Any:
             f"the session must have a default bind or one database with a guard, not {len(binds)}; {_REMEDY}",
         )
     return binds[0]
+
+
+def _probe(session: Any, bind: Any, has_guard: Callable[[Any], bool]) -> bool:
+    """The query can take a snapshot, which MariaDB and MySQL cannot replace in a two-phase transaction."""
+    if session.twophase and bind is bind.engine and not has_joined(session, bind):
+        with bind.connect() as connection:
+            return has_guard(connection)
+    return has_guard(session.connection(bind_arguments={"bind": bind}))
+
+
+def has_joined(session: Any, bind: Any) -> bool:
+    """Report whether the session's transaction has begun on that engine or connection."""
+    return bool(outer := session.get_transaction()) and bind in private.joined_connections(outer)
 
 
 def _route(session: Any, get_bind: Any, mapper: Any, **options: Any) -> Any:

@@ -15,7 +15,7 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 from .._errors import BadRequest
 from .._scope import async_scope, scope
 from .._sql.suspension import Run, Suspension
-from ..sqlalchemy import _has_guard, _is_async, _recording, _routing, _through_run_sync
+from ..sqlalchemy import _entry, _has_guard, _is_async, _routing, _through_run_sync
 
 __all__ = ["unguarded", "unguarded_async"]
 
@@ -51,7 +51,7 @@ def unguarded(target: Any, *, forget_marks: bool = False) -> Iterator[Any]:
             result = connect().exec_driver_sql(sql, execution_options={"no_parameters": True})
             return list(result) if result.returns_rows else []
 
-        explicit = _recording.is_explicit(target)
+        explicit = _entry.is_explicit(target)
         transaction: Any = target.get_transaction() or target.begin()
         database = connect().dialect.name
         _require_test_database(database, run)
