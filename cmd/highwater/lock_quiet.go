@@ -1,0 +1,73 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/lease"
+)
+
+// explainSkip returns what to print if the lease was held, or nil. --quiet hides only a skip within the holder's own
+// period. A run that hangs would otherwise stop a schedule in silence.
+func (l lockJob) explainSkip(ctx context.Context, held error) error {
+	if !l.Quiet {
+		return held
+	}
+	holder, found, err := l.findOverdue(ctx)
+	if err != nil {
+		return fmt.Errorf("%w; cannot tell whether the holder is an earlier run: %v", held, err)
+	} else if !found {
+		return nil
+	}
+	return hint.With(fmt.Errorf("skipped, because %q has held %s since %s, which is before this period",
+		holder.Holder, holder.Resource, holder.GrantedAt.UTC().Format(time.RFC3339)),
+		"stop that run if it hangs or has left a process behind, and limit the runs with --max-hold")
+}
+
+// findOverdue returns a lease that has outlasted its period. Only --min-hold and --once state a period.
+func (l lockJob) findOverdue(ctx context.Context) (_ lease.Lease, found bool, _ error) {
+	period := l.MinHold
+	if l.Once != nil {
+		period = 2 * l.Wait // this host's wait, and as much before it for a host that started earlier
+	}
+	if period == 0 {
+		return lease.Lease{}, false, nil
+	}
+	holders, err := l.holders(ctx)
+	for _, holder := range holders {
+		// A node that has not applied the grant yet reports no minimum hold, so the age must agree.
+		if time.Since(holder.GrantedAt) <= period {
+			continue
+		}
+		if info, err := l.authority.Token(ctx, holder.Token); err != nil || info.MinHoldRemaining == 0 {
+			return holder, err == nil, err
+		}
+	}
+	return lease.Lease{}, false, err
+}
+
+// holders returns the live lease of the resource, or those of the pool's slots.
+func (l lockJob) holders(ctx context.Context) (holders []lease.Lease, _ error) {
+	name := string(l.Name)
+	if l.Limit == nil {
+		holder, err := l.authority.Get(ctx, name)
+		if errors.Is(err, lease.ErrNotHeld) {
+			return nil, nil
+		} else if err != nil {
+			return nil, err
+		}
+		return []lease.Lease{holder}, nil
+	}
+	for holder, err := range l.authority.List(ctx, name+"/") {
+		if err != nil {
+			return nil, err
+		}
+		if pool, slot, ok := lease.SplitSlot(holder.Resource); ok && pool == name && slot < *l.Limit {
+			holders = append(holders, holder)
+		}
+	}
+	return holders, nil
+}
