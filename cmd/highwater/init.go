@@ -16,7 +16,7 @@ import (
 type initCommand struct {
 	printFlags
 	Nodes []string `arg:"" optional:"" name:"node" sep:"none" help:"ID=HOST or ID=HOST:PORT. HOST is a name or an IP address. PORT is the API's, 8400 by default, and the cluster port is the next one."`
-	Dir   string   `default:"cluster" env:"-" help:"Directory of the generated files. Default: ${default}."`
+	Dir   string   `default:"cluster" env:"-" help:"Directory of the generated files, which for a new cluster must be new or empty. Default: ${default}."`
 	Name  []string `env:"-" placeholder:"NAME" help:"The cluster's DNS name, to add to every certificate. Repeatable."`
 
 	Update bool     `env:"-" help:"Bring every node's directory and operator.env up to date. ID=HOST adds a node, or changes its address."`

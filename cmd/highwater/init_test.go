@@ -140,3 +140,20 @@ func TestInitNoticesAClusterAroundItsDirectory(t *testing.T) {
 	}
 	expect(t, exitDone, "second CA", "init", "--dir", d.path("staging"), "n1=b")
 }
+
+func TestNewClusterNeedsAnEmptyDirectory(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for _, name := range []string{".git", "lost+found", "node.go"} {
+		must(t, os.Mkdir(filepath.Join(dir, name), 0o700))
+	}
+	before := modified(t, dir)
+	expect(t, exitFailed, `has "node.go"`, "init", "--dir", dir, "n1=127.0.0.1:1")
+	if after := modified(t, dir); len(after) != len(before) {
+		t.Errorf("the refused init has left %v, want only %v", after, before)
+	}
+	must(t, os.Remove(filepath.Join(dir, "node.go")))
+	expect(t, exitDone, "", "init", "--dir", dir, "n1=127.0.0.1:1")
+	must(t, os.WriteFile(filepath.Join(dir, "NOTES"), nil, 0o600))
+	expect(t, exitDone, "", "init", "--dir", dir, "n2=127.0.0.1:3")
+}

@@ -3,6 +3,7 @@
 package manual
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
@@ -12,7 +13,7 @@ func TestTheREADMEsTwoCommandsStartACluster(t *testing.T) {
 	t.Parallel()
 	sh := newOperator(t)
 	sh.must("bare_machine 1 2 3; mkdir dist; mv highwater-linux-amd64.deb dist")
-	sh.must(confirmed(testkit.BlockWith(t, "README.md", "sh", "highwater apply")))
+	sh.must(confirmed(strings.ReplaceAll(testkit.BlockWith(t, "README.md", "sh", "highwater apply"), "~/highwater-", "")))
 	sh.must(". cluster/operator.env; highwater health --cluster; highwater lock report -- true")
 }
 
