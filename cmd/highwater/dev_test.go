@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,8 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cmd/highwater/internal/server"
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/lease"
 )
 
 // The example commands that dev prints work unchanged, as described. Ctrl-C stops it and leaves nothing behind.
@@ -34,16 +37,16 @@ func TestDevTranscriptWorksAsPrinted(t *testing.T) {
 	}
 	rest := string(got)
 	for _, want := range []string{
-		`"holder":"worker-A","token":1,"ttl_ms":60000`, // worker-A acquires
-		`lease-held.*"current_token":1`,                // worker-B does not
-		`{"released":true}`,                            // worker-A releases
-		`"holder":"worker-B","token":2,"ttl_ms":5000`,  // worker-B acquires
-		`lease-lost.*"status":410`,                     // worker-A wakes up
+		`"holder":"worker-A","token":\d{15},"ttl_ms":60000`, // worker-A acquires
+		`lease-held.*"current_token":\d{15}`,                // worker-B does not
+		`{"released":true}`,                                 // worker-A releases
+		`"holder":"worker-B","token":\d{15},"ttl_ms":5000`,  // worker-B acquires
+		`lease-lost.*"status":410`,                          // worker-A wakes up
 		`acquired invoices/43 as worker-A`,
-		`invoices/43 +3 +worker-A`,
-		`token 3: current, invoices/43`,
+		`invoices/43 +\d{15} +worker-A`,
+		`token \d{15}: current, invoices/43`,
 		`released invoices/43`,
-		`1\n2\n3\n`,
+		`(\d{15}\n){3}`,
 		`node n1, leader n[123]`,
 	} {
 		at := regexp.MustCompile(want).FindStringIndex(rest)
@@ -105,17 +108,17 @@ func TestDevKeepsData(t *testing.T) {
 	testkit.SkipIfShort(t, "takes over a second")
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
-	for _, want := range []string{"its token is 1:", "its token is 2:"} {
+	for _, want := range []string{`"token":1,`, `"token":2,`} {
 		var text strings.Builder
 		cluster, err := server.Dev{Nodes: 1, DataDir: dir, LogLevel: "error"}.Start(t.Context(), t.Output())
 		must(t, err)
 		printTranscript(&text, cluster)
-		if !strings.Contains(text.String(), want) || strings.Contains(text.String(), "removed on exit") {
-			t.Errorf("want %q, got:\n%s", want, text.String())
+		if strings.Contains(text.String(), "removed on exit") {
+			t.Errorf("the transcript calls the data temporary:\n%s", text.String())
 		}
 		out, err := exec.Command("sh", "-c", indented(strings.Split(text.String(), "\n"))[0]).CombinedOutput()
-		if err != nil || !strings.Contains(string(out), `"token":`) {
-			t.Errorf("%v: %s", err, out)
+		if err != nil || !strings.Contains(string(out), want) {
+			t.Errorf("the first example returned %v and printed %s, want %s", err, out, want)
 		}
 		if err := cluster.Close(); err != nil {
 			t.Error(err)
@@ -123,6 +126,30 @@ func TestDevKeepsData(t *testing.T) {
 	}
 	if _, err := os.Stat(filepath.Join(dir, "n1")); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestDevTokensIncreaseAcrossRunsWithoutData(t *testing.T) {
+	testkit.SkipIfShort(t, "takes over a second")
+	t.Parallel()
+	last := lease.Token(math.MaxInt32)
+	for range 2 {
+		p := start(t, "dev", "--port=0", "--nodes=1", "--json")
+		var url string
+		p.Await(t, "the summary", func() bool {
+			url = regexp.MustCompile(`http://[\d.:]+`).FindString(p.Output.String())
+			return strings.HasSuffix(p.Output.String(), "}\n")
+		})
+		c, err := client.New(client.Config{Endpoints: []string{url}})
+		must(t, err)
+		grant, err := c.Acquire(t.Context(), lease.AcquireRequest{Resource: "a", Holder: "h"})
+		c.Close()
+		if err != nil || grant.Token <= last {
+			t.Fatalf("Acquire returned the token %d and %v, want one above %d", grant.Token, err, last)
+		}
+		last = grant.Token
+		p.Signal(t, syscall.SIGINT)
+		p.Wait(t)
 	}
 }
 

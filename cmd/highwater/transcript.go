@@ -9,13 +9,17 @@ import (
 	"text/template"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/server"
+	"github.com/highwater/highwater/lease"
 )
 
-// printTranscript prints example commands that can be copied unchanged: they have the tokens that the cluster grants
-// next, and the path by which this binary was started. "go run" deletes its binary, so then they begin with a build.
+// printTranscript prints example commands that can be copied unchanged: they have the path by which this binary was
+// started. "go run" deletes its binary, so then they begin with a build.
 func printTranscript(w io.Writer, c *server.DevCluster) {
 	first, other := c.Members[0].URL, c.Members[len(c.Members)-1].URL
-	next := c.LastToken() + 1
+	invoice := lease.Token(42)
+	if !c.Temporary {
+		invoice += c.LastToken() // unused even if the examples ran before on the same data
+	}
 	command, build := os.Args[0], false
 	if madeByGoRun(command) {
 		command, build = "./highwater", true
@@ -24,9 +28,7 @@ func printTranscript(w io.Writer, c *server.DevCluster) {
 		"Command": command, "Build": build,
 		"Members": c.Members, "DataDir": c.DataDir, "Temporary": c.Temporary,
 		"Any": first, "Other": other,
-		"First": next, "Second": next + 1,
-		// These names are unused even if the examples ran before on the same data.
-		"Name": fmt.Sprintf("invoices/%d", next+41), "OtherName": fmt.Sprintf("invoices/%d", next+42),
+		"Name": fmt.Sprintf("invoices/%d", invoice), "OtherName": fmt.Sprintf("invoices/%d", invoice+1),
 		"Endpoints": strings.Join(c.Endpoints(), ","),
 		"Initial":   c.InitialCluster(),
 	})
@@ -47,25 +49,24 @@ var devTranscript = template.Must(template.New("dev").Parse(`Highwater is ready,
 {{range .Members}}  {{.ID}}  {{.URL}}
 {{end}}
 Data: {{.DataDir}}{{if .Temporary}} (removed on exit){{end}}. Press Ctrl-C to stop.
-{{if .Temporary}}Tokens restart at 1 on every run, and a guard that has seen higher tokens rejects
-them. Use --data-dir to keep the token counter between runs.
-{{end}}
-Try this in another terminal. worker-A acquires a lease; its token is {{.First}}:
 
-    curl -s {{.Any}}/v1/leases/{{.Name}} -d '{"holder":"worker-A","ttl_ms":60000}'
+Try this in another terminal. worker-A acquires a lease, and keeps its token:
+
+    LEASE=$(curl -s {{.Any}}/v1/leases/{{.Name}} -d '{"holder":"worker-A","ttl_ms":60000}'); echo "$LEASE"
+    TOKEN=$(echo "$LEASE" | sed 's/.*"token":\([0-9]*\).*/\1/')
 
 worker-B asks another node for the same lease and gets 409, lease-held:
 
     curl -s {{.Other}}/v1/leases/{{.Name}} -d '{"holder":"worker-B"}'
 
-worker-A releases, and worker-B acquires with a larger token, {{.Second}}:
+worker-A releases, and worker-B acquires with a larger token:
 
-    curl -s -X DELETE '{{.Any}}/v1/leases/{{.Name}}?token={{.First}}'
+    curl -s -X DELETE "{{.Any}}/v1/leases/{{.Name}}?token=$TOKEN"
     curl -s {{.Other}}/v1/leases/{{.Name}} -d '{"holder":"worker-B","ttl_ms":5000}'
 
 worker-A can no longer renew, and gets 410, lease-lost:
 
-    curl -s -X PUT {{.Any}}/v1/leases/{{.Name}} -d '{"token":{{.First}}}'
+    curl -s -X PUT {{.Any}}/v1/leases/{{.Name}} -d "{\"token\":$TOKEN}"
 
 The same from the command line:
 {{if .Build}}

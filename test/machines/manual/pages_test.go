@@ -12,7 +12,7 @@ import (
 )
 
 // This test runs the console blocks of the docs, one after the other in one shell,
-// against a new cluster whose tokens start at 1, as those of highwater dev do, and compares what they print.
+// against a new cluster with the floor of the highwater dev that the page names, and compares what they print.
 func TestDocsPrintWhatTheyShow(t *testing.T) {
 	t.Parallel()
 	testkit.SkipIfShort(t, "starts the binary")
@@ -24,7 +24,11 @@ func TestDocsPrintWhatTheyShow(t *testing.T) {
 
 func runDoc(t *testing.T, page string) {
 	t.Parallel()
-	cluster := clustertest.Start(t, clustertest.Config{Args: []string{"--raft-timeout=1s", "--token-floor=0"}})
+	floor := "0"
+	if page == "README.md" {
+		floor = "auto"
+	}
+	cluster := clustertest.Start(t, clustertest.Config{Args: []string{"--raft-timeout=1s", "--token-floor=" + floor}})
 	waiting := map[string]int{}
 	sh := newShell(t, nil, "HIGHWATER_ENDPOINTS="+strings.Join(cluster.Endpoints(), ","))
 	sh.follow(page, nil, func(_, c string) string {
