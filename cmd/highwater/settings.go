@@ -17,7 +17,7 @@ import (
 
 // verbatimFlags hold names, SQL or shell commands, in which quotes and spaces have a meaning.
 var verbatimFlags = []string{
-	"holder", "reason", "resource", "right", "table", "columns", "maintainer", "writer", "restart", "break", "ssh",
+	"holder", "reason", "resource", "right", "sequence", "table", "columns", "maintainer", "writer", "restart", "break", "ssh",
 }
 
 // cleanSettings applies [textfile.CleanSetting] to the value of every other flag, whether that comes from the
