@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/alecthomas/kong"
+
 	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
 	"github.com/highwater/highwater/cmd/highwater/internal/server"
 	"github.com/highwater/highwater/lease"
@@ -13,16 +15,16 @@ import (
 // serve runs one node.
 type serve struct {
 	server.Config
-	Check bool `env:"-" help:"Only validate the settings and the files that they name, and exit with 0 or 2. Opens no port and writes nothing, so the node may be running."`
+	Check bool `env:"-" help:"Only validate the settings and the files that they name, and exit with 0 if they are valid. Opens no port and writes nothing, so the node may be running."`
 }
 
 // Run serves until ctx is cancelled or the node fails. It returns nil only in the first case.
-func (s *serve) Run(ctx context.Context, out *streams) error {
+func (s *serve) Run(ctx context.Context, command *kong.Context, out *streams) error {
 	if err := s.checkRequired(); err != nil {
 		return err
 	}
 	if s.Check {
-		return s.check(out)
+		return s.check(command, out)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -63,7 +65,7 @@ func (s *serve) validate() (warnings []string, err error) {
 	return warnings, nil
 }
 
-func (s *serve) check(out *streams) error {
+func (s *serve) check(command *kong.Context, out *streams) error {
 	warnings, err := s.validate()
 	if err != nil {
 		out.fail(err)
@@ -71,6 +73,9 @@ func (s *serve) check(out *streams) error {
 	}
 	for _, warning := range warnings {
 		out.note("warning: %s", warning)
+	}
+	if err := refuseUnknownSettings(command); err != nil {
+		return err
 	}
 	return out.print(nil, func(w io.Writer) { fmt.Fprintln(w, "the settings are valid") })
 }
