@@ -46,7 +46,7 @@ func TestLargeStateIsStreamedThroughBackups(t *testing.T) {
 		done, err := cl.Restore(t.Context(), file, lease.RestoreRequest{})
 		must(t, err)
 		if done.LeasesEnded != mib*leasesPerMiB {
-			t.Errorf("%d leases have ended", done.LeasesEnded)
+			t.Errorf("the restore reports %d leases", done.LeasesEnded)
 		}
 	})
 	awaitReady(t, c, all(c)...)

@@ -77,7 +77,7 @@ func TestRestoreUnderLoad(t *testing.T) {
 				t.Error("nothing was live")
 			}
 
-			name := fmt.Sprint("held/", round) // a restore blocks it
+			name := fmt.Sprint("held/", round) // the last round's lease outlasts its restore
 			held, err := cl.Acquire(t.Context(), lease.AcquireRequest{Resource: name, Holder: "h", TTL: time.Hour})
 			must(t, err)
 			cut := bytes.NewReader(file[:len(file)-1])

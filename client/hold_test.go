@@ -119,6 +119,24 @@ func TestHoldNoticesRevocationOfAnExtendedLease(t *testing.T) {
 	})
 }
 
+func TestCloseReleasesALostLeaseOnlyAfterARestore(t *testing.T) {
+	for reason, releases := range map[string]int{"restored": 1, "revoked": 0} {
+		bubble(t, reason, func(t *testing.T) {
+			s := new(script).then(healthy, say(410, problem("lease-lost", 410, `,"reason":"`+reason+`"`)), healthy)
+			h := hold(t.Context(), t, s, client.Config{})
+			<-h.Context().Done()
+			wantCause(h.Context(), t, lease.ErrLeaseLost)
+			synctest.Wait()
+			if early := s.count("DELETE"); early != 0 {
+				t.Errorf("%d releases while the work may still run, want none", early)
+			}
+			if err := h.Close(); err != nil || s.count("DELETE") != releases {
+				t.Errorf("Close = %v after %d releases, want nil after %d", err, s.count("DELETE"), releases)
+			}
+		})
+	}
+}
+
 func TestHoldCountsSuspend(t *testing.T) {
 	bubble(t, "polled", func(t *testing.T) {
 		s := new(script).then(healthy)

@@ -18,9 +18,9 @@ func (c *Client) Recovery(ctx context.Context) (lease.Recovery, error) {
 	return lease.Recovery(recovery), err
 }
 
-// FinishRecovery makes a paused cluster continue above r.AtLeast. In one step, it ends all leases, sessions and waits,
-// moves the sequences without an explicit start above the floor, and freezes the others. It changes nothing if it has
-// already been done during this pause, with a floor at least as high.
+// FinishRecovery makes a paused cluster continue above r.AtLeast. In one step, it forbids renewing any lease, ends all
+// sessions and waits, moves the sequences without an explicit start above the floor, and freezes the others. It changes
+// nothing if it has already been done during this pause, with a floor at least as high.
 func (c *Client) FinishRecovery(ctx context.Context, r lease.FloorRequest) (lease.Floor, error) {
 	return c.FinishRecoveryWithStarts(ctx, lease.FinishRequest{FloorRequest: r})
 }

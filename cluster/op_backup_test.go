@@ -27,7 +27,7 @@ func (c *testCluster) backup(n *Node, stale bool) []byte {
 }
 
 // A backup is taken through a follower, and restored through another node after further grants. Afterwards tokens and
-// values are larger, live leases have ended, and waiters have an error. A truncated file changes nothing.
+// values are larger, live leases cannot be renewed, and waiters have an error. A truncated file changes nothing.
 func TestBackupAndRestore(t *testing.T) { simulateInParallel(t, testBackupAndRestore) }
 func testBackupAndRestore(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -74,7 +74,7 @@ func testBackupAndRestore(t *testing.T) {
 		}
 	}
 	if _, _, err := c.follower().Revoke(c.context(), lease.RevokeRequest{Resource: "a"}); err != nil {
-		t.Errorf("Revoke of the blocked resource: %v", err)
+		t.Errorf("Revoke of the restored lease: %v", err)
 	}
 	if l := c.mustAcquire(c.follower(), "a", time.Minute); l.Token <= done.Floor.Floor || l.Token <= last.Token {
 		t.Errorf("%+v after %+v", l, done)
@@ -240,17 +240,13 @@ func testLeaderDiesDuringARestore(t *testing.T) {
 			t.Fatal(tokenErr)
 		}
 		switch {
-		case err == nil && info.State == lease.StateRestored:
+		case err == nil && info.Restored:
 		case err != nil && applied(err) == lease.AppliedUnknown:
-		case err != nil && info.State == lease.StateCurrent:
+		case err != nil && !info.Restored:
 		default:
-			t.Errorf("step %d, committed: %t: the answer is %v, and the lease is %s", round/2+1, committed, err, info.State)
+			t.Errorf("step %d, committed: %t: the answer is %v, and the token is %+v", round/2+1, committed, err, info)
 		}
-		if info.State == lease.StateCurrent {
-			if err := through.Release(c.context(), lease.ReleaseRequest{Resource: held.Resource, Token: held.Token}); err != nil {
-				t.Error(err)
-			}
-		}
+		c.released(through, held)
 		c.check()
 	}
 }

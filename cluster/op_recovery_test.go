@@ -60,8 +60,8 @@ func TestRecoveryIsFinishedOnceInEachPause(t *testing.T) {
 		if !errors.Is(err, lease.ErrLeaseLost) {
 			t.Errorf("Renew after the recovery: %v, want lease-lost", err)
 		}
-		if _, _, err := c.leader().GetLease(c.context(), "held", false); !errors.Is(err, &lease.Error{Code: lease.CodeNotHeld, Reason: lease.ReasonMinHold}) {
-			t.Errorf("GetLease after the recovery: %v, want a minimum hold", err)
+		if l, _, err := c.follower().GetLease(c.context(), "held", false); err != nil || l.Token != held.Token || !l.Restored {
+			t.Errorf("GetLease after the recovery = %+v, %v; want the restored lease", l, err)
 		}
 		start(20)
 		for _, node := range c.names {

@@ -92,7 +92,7 @@ func TestSurvivorIsRecovered(t *testing.T) {
 		done.LastToken != held.Token || done.LeasesEnded != 1 || done.Floor <= held.Token || done.Index == 0 {
 		t.Fatalf("%+v, %v", done, err)
 	}
-	if again, err := Recover(recovery); err != nil || again.LeasesEnded != 0 || again.Floor < done.Floor || again.ClusterID == done.ClusterID {
+	if again, err := Recover(recovery); err != nil || again.LeasesEnded != 1 || again.Floor < done.Floor || again.ClusterID == done.ClusterID {
 		t.Errorf("%+v, %v", again, err)
 	}
 	if os.Geteuid() == 0 {
@@ -119,8 +119,8 @@ func TestSurvivorIsRecovered(t *testing.T) {
 	if _, err := n.Renew(c.context(), lease.RenewRequest{Resource: "a", Token: held.Token}); !errors.As(err, &e) || e.Reason != lease.ReasonRestored {
 		t.Errorf("%v", err)
 	}
-	if blocked, _, err := n.Revoke(c.context(), lease.RevokeRequest{Resource: "a"}); err != nil || blocked != held.Token {
-		t.Errorf("Revoke = %d, %v; want the block of token %d", blocked, err, held.Token)
+	if revoked, _, err := n.Revoke(c.context(), lease.RevokeRequest{Resource: "a"}); err != nil || revoked != held.Token {
+		t.Errorf("Revoke = %d, %v; want token %d", revoked, err, held.Token)
 	}
 	if l := c.mustAcquire(n, "a", time.Minute); l.Token <= done.Floor {
 		t.Errorf("%+v", l)

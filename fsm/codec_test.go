@@ -138,7 +138,7 @@ var (
 			Token: lease.Token(rapid.Int64Range(1, 1<<60).Draw(t, "token")), TTL: anyDuration.Draw(t, "ttl"),
 			Remaining: anyDuration.Draw(t, "remaining"), Metadata: anyMetadata.Draw(t, "metadata"), LockDelay: anyDuration.Draw(t, "lock delay"),
 			Session: anySession.Draw(t, "session"), Owner: anyText(lease.MaxCaller).Draw(t, "owner"), Waited: anyDuration.Draw(t, "waited"),
-			Replayed: rapid.Bool().Draw(t, "replayed"), GrantedAt: anyTime.Draw(t, "at"),
+			Replayed: rapid.Bool().Draw(t, "replayed"), GrantedAt: anyTime.Draw(t, "at"), Restored: rapid.Bool().Draw(t, "restored"),
 		}
 	})
 
@@ -268,6 +268,7 @@ var (
 				Token: anyToken.Draw(t, "token"), State: lease.TokenState(rapid.String().Draw(t, "state")), Resources: anyResources.Draw(t, "resources"),
 				Holder: anyHolder.Draw(t, "holder"), GrantedAt: anyTime.Draw(t, "granted"), EndedAt: anyTime.Draw(t, "ended"),
 				SupersededBy: anyToken.Draw(t, "superseded"), By: anyText(lease.MaxCaller).Draw(t, "by"), Note: anyText(lease.MaxReason).Draw(t, "note"),
+				Restored: rapid.Bool().Draw(t, "restored"),
 			}
 		}
 		return a

@@ -10,8 +10,14 @@ import (
 // The kinds of answers that nodes forward to each other. Numbers are never reused.
 const (
 	answerError = 1
-	answerData  = 2 // leases, waiters, sequences, sessions, token, floor, index, more
+	answerData  = 2 // leases, waiters, sequences, sessions, token, floor, index, flags
 	answerPool  = 3 // the same, with a limit after each waiter; only if one has a limit, and so since levelPools
+)
+
+// The flags of an answer.
+const (
+	answerMore          = 1
+	answerTokenRestored = 2 // since LevelRestored
 )
 
 // AppendAnswer encodes a, except for the fields that only local queries set, and the Start of sequences.
@@ -41,7 +47,7 @@ func AppendAnswer(dst []byte, a Answer) []byte {
 		w = w.session(s)
 	}
 	return w.tokenInfo(a.Token).token(a.Floor.Floor).token(a.Floor.LastToken).duration(a.Floor.Held).
-		uint(a.Index).bool(a.More)
+		uint(a.Index).uint(bitIf(answerMore, a.More) | bitIf(answerTokenRestored, a.Token.Restored))
 }
 
 func answerKind(waiters []lease.Waiter) byte {
@@ -76,7 +82,8 @@ func DecodeAnswer(b []byte) (Answer, error) {
 		a.Token = r.tokenInfo()
 		a.Floor = lease.Floor{Floor: r.token(), LastToken: r.token(), Held: r.duration()}
 		a.Index = r.uvarint()
-		a.More = r.bool()
+		flags := r.upTo(answerMore | answerTokenRestored)
+		a.More, a.Token.Restored = flags&answerMore != 0, flags&answerTokenRestored != 0
 	default:
 		r.check(false, "answer kind %d: %w", kind, ErrUnknown)
 	}

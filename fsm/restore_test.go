@@ -49,8 +49,8 @@ func (l *testLog) restored(now int64, backup []byte, c Restore) Result {
 	return l.ok(now, c)
 }
 
-// After restoring an older backup, new tokens and values exceed all earlier ones from either side. Live leases have
-// ended, with the reason "restored".
+// After restoring an older backup, new tokens and values exceed all earlier ones from either side. Below LevelRestored,
+// live leases have ended, with the reason "restored".
 func TestRestoreContinuesAboveBothHistories(t *testing.T) {
 	l := newLog(t, 1000)
 	old := l.ok(0, acquire("old", 60_000)).Lease

@@ -16,6 +16,10 @@ func (s *State) addToHistory(h *liveLease, reason lease.Reason, by, note string)
 		e.request = h.request
 	}
 	s.history.add(&e)
+	s.trimHistory()
+}
+
+func (s *State) trimHistory() {
 	for s.history.len() > s.limits.history || s.history.size > s.retention() {
 		s.history.dropOldest()
 	}

@@ -12,7 +12,7 @@ import (
 type Recoverer interface {
 	Authority
 	GetRecovery(context.Context) (lease.Recovery, error)
-	// FinishRecovery raises the floor, ends all leases, and freezes the sequences with an explicit start.
+	// FinishRecovery raises the floor, forbids renewing any lease, and freezes the sequences with an explicit start.
 	FinishRecovery(context.Context, lease.FloorRequest) (lease.Floor, error)
 }
 

@@ -2,10 +2,6 @@ package lease
 
 import "time"
 
-// RestoreHolder is the holder of the leases with which a restore blocks the resources of those that it ends. Each starts
-// a minimum hold that lasts until the ended lease's deadline and lock delay have passed.
-const RestoreHolder = "highwater restore"
-
 // RestoreRequest holds the options for restoring a backup.
 type RestoreRequest struct {
 	// AtLeast is a lower bound for the new floor. With zero, the known counters and the clock decide.
@@ -19,8 +15,8 @@ type RestoreRequest struct {
 // Restored is the result of a restore.
 type Restored struct {
 	Floor  Floor
-	Ended  int      // leases that were live
+	Ended  int      // resources whose leases can no longer be renewed
 	Frozen []string // sequences that need a new start
-	// BlockedFor is about how long the last resource stays blocked. See [RestoreHolder].
+	// BlockedFor is about how long the last of them stays unavailable, unless its lease is released.
 	BlockedFor time.Duration
 }

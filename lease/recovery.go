@@ -19,7 +19,8 @@ type Recovery struct {
 	MaxFloor Token
 	// Leases is the number of resources that are held.
 	Leases int
-	// BlockedMS is how many milliseconds after finishing the recovery the last resource would become free. See [RestoreHolder].
+	// BlockedMS is how many milliseconds the last of them would stay unavailable after finishing the recovery, unless its
+	// lease is released.
 	BlockedMS int64
 	// Finished reports that the recovery was finished during this pause, and that the floor has not changed since.
 	Finished bool

@@ -33,7 +33,7 @@ type finishRecovery struct {
 
 // Help is shown by kong.
 func (*finishRecovery) Help() string {
-	return `Raises the floor above the cluster's last token and the guards' marks, and ends all leases and sessions.
+	return `Raises the floor above the cluster's last token and the guards' marks. Sessions end, and leases cannot be renewed.
 Sequences without an explicit start continue above the floor. The others are frozen, unless --sequence gives their
 next value: choose one above the highest value in your own data. Small tokens stay small, so with them every sequence
 needs --sequence.

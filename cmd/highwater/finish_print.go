@@ -21,12 +21,10 @@ func printPlan(w io.Writer, p *recovery.Plan) {
 	fmt.Fprintln(w, "\nPlan:")
 	if p.RaisesFloor {
 		fmt.Fprintf(w, "- Raise the floor to %d: %s.\n", p.Floor, p.FloorReason)
-		fmt.Fprintf(w, "- End all leases, sessions and waits. Resources held now: %d.\n", p.LeasesEnded)
+		fmt.Fprintln(w, "- End all sessions and waits, and let every lease run out.")
+		fmt.Fprintln(w, " ", describeKept(p.LeasesEnded, time.Duration(p.BlockedMS)*time.Millisecond))
 	} else {
-		fmt.Fprintf(w, "- Keep the floor at %d. An earlier run has raised it, and has ended all leases.\n", p.Floor)
-	}
-	if p.BlockedMS > 0 {
-		fmt.Fprintf(w, "- Keep the resources of ended leases %s\n", describeBlocks(p.BlockedMS))
+		fmt.Fprintf(w, "- Keep the floor at %d. An earlier run has raised it, and no lease from before is renewed.\n", p.Floor)
 	}
 	if len(p.Sequences) == 0 {
 		fmt.Fprintln(w, "- Change no sequence, because the cluster knows none.")
@@ -79,7 +77,11 @@ func printFinished(w io.Writer, p *recovery.Plan) {
 	}
 }
 
-func describeBlocks(longestMS int64) string {
-	longest := (time.Duration(longestMS)*time.Millisecond + time.Second - 1).Truncate(time.Second)
-	return fmt.Sprintf("blocked until their deadlines, the last for %v. highwater revoke frees one.", longest)
+// describeKept says what a restore or a recovery does with the leases on some resources. The last is over after longest.
+func describeKept(resources int, longest time.Duration) string {
+	if resources == 0 {
+		return "No resource is held."
+	}
+	return fmt.Sprintf("Resources held: %d. Their leases cannot be renewed, and the last is over in %v. highwater revoke frees one.",
+		resources, (longest + time.Second - 1).Truncate(time.Second))
 }

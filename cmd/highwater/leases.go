@@ -307,6 +307,9 @@ func (t *token) Run(ctx context.Context, c *client.Client, out *streams) error {
 		if info.Note != "" {
 			fmt.Fprintf(w, " (%s)", info.Note)
 		}
+		if info.Restored {
+			fmt.Fprint(w, ", from before a restore, so it cannot be renewed")
+		}
 		if info.MinHoldRemaining > 0 {
 			fmt.Fprintf(w, ", minimum hold for another %v", info.MinHoldRemaining)
 		}
@@ -321,8 +324,12 @@ func leaseTable(w io.Writer, leases []lease.Lease) {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "RESOURCE\tTOKEN\tHOLDER\tREMAINING\tTTL\tGRANTED AT")
 	for _, held := range leases {
-		fmt.Fprintf(table, "%s\t%d\t%s\t%v\t%v\t%s\n",
+		fmt.Fprintf(table, "%s\t%d\t%s\t%v\t%v\t%s",
 			held.Resource, held.Token, held.Holder, held.Remaining, held.TTL, wire.Time(held.GrantedAt))
+		if held.Restored { // in the row, because scripts take each line for a lease
+			fmt.Fprint(table, "\t(restored: cannot be renewed)")
+		}
+		fmt.Fprintln(table)
 	}
 	table.Flush()
 }

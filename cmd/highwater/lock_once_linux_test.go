@@ -130,14 +130,3 @@ func testLockOnce(t *testing.T, endpoint string) {
 		},
 	})
 }
-
-func TestLockOnceSkipsASuccessAfterARestore(t *testing.T) {
-	testkit.SkipIfShort(t, "restores a backup")
-	t.Parallel()
-	c := newLockCase(t, startSingle(t))
-	c.exits(c.sh(onceLock+"true"), 0)
-	c.exits(c.sh("highwater snapshot save backup && highwater snapshot restore backup --yes"), 0)
-	c.exits(c.sh(onceLock+"false"), 0)
-	c.exits(c.sh(onceLock+"--once tomorrow -c 'exit 3'"), 3)
-	c.exits(c.sh("highwater revoke $NAME/.done/today && "+onceLock+"-c 'exit 3'"), 3)
-}

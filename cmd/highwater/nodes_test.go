@@ -129,14 +129,14 @@ func TestRecoverCommandMakesAClusterOfTheSurvivor(t *testing.T) {
 	n.kill(0)
 
 	code, text := runLine(t, args...)
-	for _, want := range []string{"n1 as single-node cluster", "previously n1, n2, n3", held.Token.String(), "Leases ended: 1", "Do not recover another", "finish-recovery --resume. Last, start the other nodes"} {
+	for _, want := range []string{"n1 as single-node cluster", "previously n1, n2, n3", held.Token.String(), "Resources held: 1. Their leases cannot be renewed", "Do not recover another", "finish-recovery --resume. Last, start the other nodes"} {
 		if code != 0 || !strings.Contains(text, want) {
 			t.Fatalf("recover: exit code %d, want 0 and %q in: %s", code, want, text)
 		}
 	}
 	n.start(0)
 	n.AwaitReady(0)
-	expect(t, exitBusy, "minimum hold", "acquire", "a", n.at(0))
+	expect(t, exitBusy, "held by h", "acquire", "a", n.at(0))
 	expect(t, exitDone, "", "revoke", "a", n.at(0))
 	if got, err := n.client(0).Acquire(t.Context(), lease.AcquireRequest{Resource: "a", Holder: "h", TTL: time.Hour}); err != nil || got.Token <= held.Token {
 		t.Errorf("Acquire after the recovery: %+v, %v; want a token above %d", got, err, held.Token)

@@ -55,7 +55,7 @@ func TestRebuildFromBackupNeverServesAnEmptyCluster(t *testing.T) {
 	n.AwaitReady(0)
 }
 
-func TestRebuildFromBackupStopsTheLostNodesAndBlocksTheirLeases(t *testing.T) {
+func TestRebuildFromBackupStopsTheLostNodesAndKeepsTheirLeases(t *testing.T) {
 	t.Parallel()
 	n := startNodes(t, "--raft-timeout=1s")
 	backup, third := filepath.Join(t.TempDir(), "backup"), n.at(2)
@@ -65,8 +65,8 @@ func TestRebuildFromBackupStopsTheLostNodesAndBlocksTheirLeases(t *testing.T) {
 	must(t, n.Wipe(2))
 	expect(t, exitDone, "Rebuilt n3", "recover", "--yes", "--node-id=n3", "--data-dir", n.DataDir(2), "--from-backup", backup)
 	n.start(2)
-	expect(t, exitDone, "blocked until their deadlines, the last for 59m", "finish-recovery", "--yes", "--resume", third)
-	expect(t, exitBusy, "minimum hold", "acquire", "job", third)
+	expect(t, exitDone, "cannot be renewed, and the last is over in 59m", "finish-recovery", "--yes", "--resume", third)
+	expect(t, exitBusy, "held by", "acquire", "job", third)
 	n.awaitLog(2, "this cluster now replaces")
 	for i := range 2 {
 		n.start(i)

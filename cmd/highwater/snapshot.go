@@ -18,7 +18,7 @@ import (
 type snapshotCommands struct {
 	Save    snapshotSave    `cmd:"" help:"Write a backup of the cluster's state to a file."`
 	Inspect snapshotInspect `cmd:"" help:"Verify a backup and show its contents."`
-	Restore snapshotRestore `cmd:"" help:"Restore the token counter, sequences and history. Ends all live leases."`
+	Restore snapshotRestore `cmd:"" help:"Restore the token counter, sequences and history. Live leases can then no longer be renewed."`
 }
 
 // backupView describes a backup file.
@@ -85,8 +85,8 @@ func (v backupView) print(w io.Writer) {
 	fmt.Fprintf(w, "%s: intact, %d bytes, %d records, checksum %s\n", v.File, v.Bytes, v.Records, v.Checksum)
 	fmt.Fprintf(w, "cluster %s, taken at %s by node %s%s, at entry %d\n", v.ClusterID, v.TakenAt.Format(time.RFC3339), v.Node, how, v.Index)
 	fmt.Fprintf(w, "last token %d, floor %d, sequences %d, ended leases %d\n", v.LastToken, v.Floor, v.Sequences, v.Ended)
-	fmt.Fprintf(w, "A restore ends all live leases and continues above token %d and the automatic floor.\n"+
-		"Not restored: leases %d, sessions %d, waiters %d.\n",
+	fmt.Fprintf(w, "A restore continues above token %d and the automatic floor, and no earlier lease can be renewed.\n"+
+		"Not restored: leases %d, sessions %d, waiters %d. Only recover --from-backup keeps leases, until they run out.\n",
 		v.LastToken, v.Leases, v.Sessions, v.Waiters)
 	if len(v.Frozen) > 0 {
 		fmt.Fprintf(w, "Sequences that a restore freezes (%d): %s\n", len(v.Frozen), strings.Join(v.Frozen, ", "))
@@ -134,12 +134,12 @@ func (s *snapshotRestore) Run(ctx context.Context, c *client.Client, out *stream
 	}
 	warnOfGrowth(out, "a restore", tokensAndSequences, smallest, recovery.LargeToken)
 	if !s.Yes && !isTerminal(os.Stdin) {
-		return lease.BadRequest("--yes", "is required without a terminal, because a restore ends all live leases")
+		return lease.BadRequest("--yes", "is required without a terminal, because no live lease can be renewed after a restore")
 	}
 	if err != nil {
 		return err
 	}
-	if !s.Yes && !agrees(ctx, out.Err, "Restore this backup and end all live leases?") {
+	if !s.Yes && !agrees(ctx, out.Err, "Restore this backup, and let all live leases run out?") {
 		return errors.New("not restored")
 	}
 	progress := newProgress(out, "sent", view.Bytes)
@@ -150,10 +150,8 @@ func (s *snapshotRestore) Run(ctx context.Context, c *client.Client, out *stream
 		return err
 	}
 	return out.print(done, func(w io.Writer) {
-		fmt.Fprintf(w, "restored: floor %d, last token %d, leases ended %d\n", done.Floor, done.LastToken, done.LeasesEnded)
-		if done.BlockedMS > 0 {
-			fmt.Fprintln(w, "The resources of ended leases stay", describeBlocks(done.BlockedMS))
-		}
+		fmt.Fprintf(w, "restored: floor %d, last token %d\n", done.Floor, done.LastToken)
+		fmt.Fprintln(w, describeKept(done.LeasesEnded, time.Duration(done.BlockedMS)*time.Millisecond))
 		printFrozen(w, done.Frozen)
 	})
 }

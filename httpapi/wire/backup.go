@@ -6,11 +6,11 @@ import "github.com/highwater/highwater/lease"
 type Restored struct {
 	Floor     lease.Token `json:"floor"`
 	LastToken lease.Token `json:"last_token"`
-	// LeasesEnded counts the leases that were live.
+	// LeasesEnded counts the resources whose leases can no longer be renewed.
 	LeasesEnded int `json:"leases_ended"`
 	// Frozen lists the sequences whose next value an operator must set.
 	Frozen []string `json:"frozen"`
-	// BlockedMS is about how long the last resource of those leases stays blocked.
+	// BlockedMS is about how long the last of them stays unavailable, unless its lease is released.
 	BlockedMS int64 `json:"blocked_ms,omitzero"`
 }
 

@@ -21,6 +21,8 @@ type Token struct {
 	Note      string `json:"note,omitzero"`
 	// MinHoldRemainingMS is the time left of the grant's minimum hold, in milliseconds.
 	MinHoldRemainingMS int64 `json:"min_hold_remaining_ms,omitzero"`
+	// Restored reports that the token is current, but from before a restore, so that its lease cannot be renewed.
+	Restored bool `json:"restored,omitzero"`
 }
 
 // FromToken converts a token's history to its response.
@@ -28,7 +30,7 @@ func FromToken(t lease.TokenInfo) Token {
 	return Token{
 		Token: t.Token, State: t.State, Resources: t.Resources, Holder: t.Holder, GrantedAt: Time(t.GrantedAt),
 		EndedAt: Time(t.EndedAt), SupersededBy: t.SupersededBy, RevokedBy: t.By, Note: t.Note,
-		MinHoldRemainingMS: t.MinHoldRemaining.Milliseconds(),
+		MinHoldRemainingMS: t.MinHoldRemaining.Milliseconds(), Restored: t.Restored,
 	}
 }
 
@@ -37,6 +39,6 @@ func (t Token) ToToken() lease.TokenInfo {
 	return lease.TokenInfo{
 		Token: t.Token, State: t.State, Resources: t.Resources, Holder: t.Holder, GrantedAt: time.Time(t.GrantedAt),
 		EndedAt: time.Time(t.EndedAt), SupersededBy: t.SupersededBy, By: t.RevokedBy, Note: t.Note,
-		MinHoldRemaining: milliseconds(t.MinHoldRemainingMS),
+		MinHoldRemaining: milliseconds(t.MinHoldRemainingMS), Restored: t.Restored,
 	}
 }

@@ -14,6 +14,7 @@ const (
 	FreedTooLate         = "the wait was over when the resource became free"
 	NotHeld              = "nobody holds the resource"
 	LeaseEnded           = "the lease with token %d has ended"
+	LeaseRestored        = "token %d is from before a restore, so its lease cannot be renewed"
 	TokenNotIssued       = "token %d has not been issued"
 	TokenOfOtherResource = "token %d was granted for another resource"
 	ForeignLease         = "the lease was acquired with another API key: " +

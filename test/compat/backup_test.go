@@ -1,11 +1,16 @@
 package compat
 
 import (
+	"bytes"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/highwater/highwater/cluster"
+	"github.com/highwater/highwater/fsm"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
@@ -18,10 +23,33 @@ import (
 //	highwater next numbers --count 500
 //	highwater sequence start orders 100 && highwater next orders
 //	highwater snapshot save COMMIT.backup
+//
+// level5.backup is from feature level 5. Before the last command, its node finished a recovery, which made those leases
+// restored, and granted session-2 on a new session.
 func TestReleasedBackupRestores(t *testing.T) {
 	t.Parallel()
-	for _, commit := range testbin.Releases {
-		t.Run(commit, func(t *testing.T) { testReleasedBackupRestores(t, "testdata/"+commit+".backup") })
+	for _, name := range append([]string{"level5"}, testbin.Releases...) {
+		t.Run(name, func(t *testing.T) {
+			testReleasedBackupRestores(t, "testdata/"+name+".backup")
+			testReleasedBackupRebuilds(t, "testdata/"+name+".backup")
+		})
+	}
+}
+
+// testReleasedBackupRebuilds looks at the lease on a session, which a rebuild keeps however old the backup is.
+func testReleasedBackupRebuilds(t *testing.T, file string) {
+	backup, err := os.Open(file)
+	must(t, err)
+	defer backup.Close()
+	header, err := cluster.ReadBackupHeader(backup)
+	must(t, err)
+	var staged []byte
+	must(t, fsm.KeptLeases(backup, header.TakenAt, time.Now(), func(chunk []byte) error {
+		staged = append(staged, chunk...)
+		return nil
+	}))
+	if !bytes.Contains(staged, []byte("session")) {
+		t.Errorf("KeptLeases stages %q, want a lease on a session", staged)
 	}
 }
 

@@ -72,7 +72,7 @@ function confirmRevocation(resource, { min_hold_remaining_ms: hold, ...fields },
 function offerEndOfHold(resource, { min_hold_remaining_ms: hold, ...fields }, warning) {
   const { what, affected, grant } = describe(resource, fields);
   if (!hold) return alreadyEnded(grant);
-  const restored = fields.state === 'restored' || fields.holder === 'highwater restore'; // which grants such a hold
+  const restored = fields.state === 'restored' || fields.holder === 'highwater restore'; // holds that v0.17.0 has stored
   confirmAction({
     question: `The lease has ended. End the minimum hold on ${what}?`,
     consequence: `The minimum hold of token ${fields.token} has ${duration(hold)} left. Ending it lets the next holder `

@@ -44,14 +44,12 @@ func TestConsoleExplainsARestore(t *testing.T) {
 	run("sequence", "start", "orders", "1000")
 	backup := filepath.Join(t.TempDir(), "backup")
 	run("snapshot", "save", backup)
-	run("snapshot", "restore", backup, "--yes")
+	n = startNodes(t, []string{testbin.Current(t)})[0] // it knows the lease only from the backup
+	run("snapshot", "restore", backup, "--yes", "--other-cluster")
 
 	b.open(n.url("#resource=job"))
 	b.see("#history", "ended by a restore")
 	b.until(`$('#timeline a').title.endsWith('ended by a restore')`)
-	b.click("#revoke")
-	b.see("#dialog", "its holder may still be working")
-	b.click("#cancel")
 	b.click("#history tbody tr:last-child [data-label=Token] a")
 	b.see("#grant", "state ended by a restore")
 

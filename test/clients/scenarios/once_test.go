@@ -51,7 +51,7 @@ func runRepeatsUntilItSucceeds(d driver) {
 }
 
 func runSharesTheRecordsOfLock(d driver) {
-	// A restore leaves a minimum hold in place of a record.
+	// A restore by v0.17.0 leaves a minimum hold in place of a record.
 	d.start(instruction{ID: "restore", Name: d.name() + "/.done/restored", MinHoldMS: 3_600_000})
 	d.granted("restore")
 	d.await("leave", "restore", "done")

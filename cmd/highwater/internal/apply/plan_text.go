@@ -303,7 +303,7 @@ func (f *facts) passedOver() (names []string) {
 }
 
 func (f *facts) recoveryCautions() []string {
-	cautions := []string{"all leases end, and writes that the source lacks are lost"}
+	cautions := []string{"no lease can be renewed, and writes that the source lacks are lost"}
 	last := f.candidates()[0].data.LastToken
 	for _, m := range f.inMemory() {
 		last = max(last, m.data.LastToken)

@@ -45,12 +45,12 @@ type Plan struct {
 	DryRun    bool        `json:"dry_run"`
 	LastToken lease.Token `json:"last_token"` // before the command
 	Guards    []GuardMark `json:"guards"`
-	// RaisesFloor is false if an earlier run has done that. The same step ends the leases and freezes sequences.
+	// RaisesFloor is false if an earlier run has done that. The same step stops renewals and freezes sequences.
 	RaisesFloor bool        `json:"raises_floor"`
 	Floor       lease.Token `json:"floor"`
 	FloorReason string      `json:"floor_reason,omitzero"`
 	LeasesEnded int         `json:"leases_ended"`
-	// BlockedMS is how long the last resource of an ended lease stays blocked.
+	// BlockedMS is how long the last held resource stays unavailable, unless its lease is released.
 	BlockedMS int64      `json:"blocked_ms"`
 	Sequences []Sequence `json:"sequences"`
 	NeedStart []string   `json:"need_start"`

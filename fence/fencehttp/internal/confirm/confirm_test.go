@@ -66,6 +66,16 @@ func TestOneReadLastsUntilTheLeasesEarliestEnd(t *testing.T) {
 	})
 }
 
+func TestRestoredLeaseIsNotConfirmed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &cluster{t: t, Cache: New(t.Context(), func(context.Context, string) (lease.Lease, error) {
+			return lease.Lease{Token: 1, Remaining: ttl, Restored: true}, nil
+		})}
+		c.want("a", 1, false)
+		c.want("a", 1, false) // nor is it remembered
+	})
+}
+
 func TestReadFromBeforeAGrantDoesNotRefuseIt(t *testing.T) {
 	withCluster(t, time.Second, func(t *testing.T, c *cluster) {
 		go c.want("a", 1, true)

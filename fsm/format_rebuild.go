@@ -1,0 +1,67 @@
+package fsm
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"time"
+)
+
+// shortTTL is the TTL, in ms, up to which a backup's lease counts as being renewed, even if it had not been yet.
+const shortTTL = 60_000
+
+// KeptLeases calls each with further chunks to stage, with which a restore into an empty state keeps the leases of a
+// backup. in is the backup's snapshot, which [ScanSnapshot] must have accepted. takenAt and now are by the wall clock.
+//
+// A lease that was being renewed lasts one whole TTL, because its holder may have renewed it until just now. So does one
+// on a session, or with a TTL of at most a minute. Any other keeps its deadline: a finished reservation that returned
+// would keep its next job from being queued.
+func KeptLeases(in io.Reader, takenAt, now time.Time, each func(chunk []byte) error) error {
+	backup, r := loader{State: New()}, &snapshotReader{r: bufio.NewReaderSize(in, 64<<10)}
+	if _, err := r.header(); err != nil {
+		return explainEOF(err)
+	}
+	chunks := chunkWriter{each: each}
+	for n := uint64(0); ; n++ {
+		kind, body, err := r.record(n)
+		if err != nil {
+			return explainEOF(err)
+		}
+		switch kind {
+		case recordScalars:
+			backup.scalars.read(body)
+		case recordSession:
+			backup.readSession(body)
+		case recordLease:
+			if h := backup.decodeLease(body); body.err == nil && backup.keep(&h, takenAt, now) {
+				err = chunks.add(recordKept, writer(nil).keptLease(&h))
+			}
+		default: // the leases come before all other records
+			return chunks.flush()
+		}
+		if invalid := body.finish(); invalid != nil {
+			return fmt.Errorf("record %d: %w", n, invalid)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// keep prepares a lease of the backup for [writer.keptLease]. It reports false if the lease and its lock delay are over.
+func (s *loader) keep(h *liveLease, takenAt, now time.Time) bool {
+	left := s.remaining(h).Milliseconds()
+	// A renewal has moved the deadline. Clients renew after a quarter of the TTL, and an eighth allows for the time
+	// that elections lose.
+	renewed := takenAt.UnixMilli()+left > h.granted+h.ttl+h.ttl/8
+	if sess, ok := s.sessionOf(&h.acquisition); ok {
+		h.leaveSession(sess)
+		renewed = true
+	}
+	left -= max(now.Sub(takenAt).Milliseconds(), 0)
+	if renewed || h.ttl <= shortTTL {
+		left = h.ttl
+	}
+	h.deadline, h.key = max(left, 1), "" // a backup's idempotency keys are not restored
+	return left+h.lockDelay > 0
+}
