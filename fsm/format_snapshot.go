@@ -65,7 +65,7 @@ func (s *Snapshot) Figures() (index uint64, floor, last lease.Token) {
 }
 
 // Backup returns the snapshot in the format of a backup, which has nothing from a feature level above LevelTenants.
-// A restore needs none of that, and the backup then also restores into a cluster whose level has not risen yet.
+// A restore needs none of that, and earlier releases can then read the backup.
 func (s *Snapshot) Backup() *Snapshot {
 	backup := *s
 	backup.level = min(s.level, LevelTenants)

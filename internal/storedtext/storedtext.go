@@ -54,7 +54,7 @@ var Display = map[string]struct{ Detail, Procedure string }{
 	ForeignLease: {"the lease belongs to another API key",
 		"use that key, or one with operate permission on all its resources"},
 	ForeignSession: {"the session belongs to another API key", "use that key, or one with permission operate:*"},
-	SessionEnded:   {Detail: "the session and its leases have ended"},
+	SessionEnded:   {Detail: "the session has ended, so its leases are lost"},
 	SequenceFrozen: {"the sequence was frozen by a restore",
 		"set its next value with: highwater sequence start NAME VALUE"},
 	SequenceExists:    {Detail: "cannot set the start of an existing sequence"},
