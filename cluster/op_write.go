@@ -188,7 +188,12 @@ func (n *Node) send(ctx context.Context, r request, encode func([]byte) []byte) 
 		}
 	}
 	if result.Err != nil {
-		return fsm.Result{}, c.uncertain, result.Err
+		return fsm.Result{}, c.uncertain, n.explainFull(result.Err)
+	}
+	for i, one := range result.Batch {
+		if explained := n.explainFull(one.Err); explained != one.Err {
+			result.Batch[i].Err = explained
+		}
 	}
 	return result, c.uncertain, nil
 }

@@ -46,6 +46,8 @@ type Status struct {
 	FrozenSequences int
 	// GrantsPaused reports that this node refuses grants because too many voters are paused.
 	GrantsPaused bool
+	// Full is empty unless requests are refused for lack of memory. It then names the members with the least.
+	Full string
 }
 
 // NodeStatus is one node's view of a member.
@@ -117,6 +119,9 @@ func (n *Node) Status() Status {
 	}
 	s.Term, s.CommitIndex = r.CurrentTerm(), r.CommitIndex()
 	s.GrantsPaused = n.pauseRefusal() != nil
+	if n.machine.IsFull() {
+		s.Full = n.whyFull()
+	}
 	committed, withheld := n.membership.committed().Members, n.withheldBy(l)
 	for _, m := range n.members() {
 		// Report a voter only once its promotion is committed: operators rely on it to stop another node.

@@ -88,3 +88,10 @@ func (s *State) Info() Info {
 	}
 	return i
 }
+
+// IsFull reports whether the state has reached its memory budget, for all API keys or for those that use most of it.
+func (m *Machine) IsFull() bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.state.isFull()
+}

@@ -117,3 +117,13 @@ func (s *State) checkLeaseQuota(a *acquisition, quota int) *lease.Error {
 	}
 	return s.checkQuota(a.owner, "leases", s.usage.of(a.owner).Leases+len(a.resources), quota)
 }
+
+// isFull reports whether checkMemory refuses any owner that has state, or a request without an API key.
+func (s *State) isFull() bool {
+	for owner := range s.usage.byOwner {
+		if s.checkMemory(owner) != nil {
+			return true
+		}
+	}
+	return s.checkMemory("") != nil
+}

@@ -29,6 +29,8 @@ type Cluster struct {
 	FailureTolerance *int `json:"failure_tolerance,omitzero"`
 	// GrantsPaused reports that this node refuses grants because too many voters are paused.
 	GrantsPaused bool `json:"grants_paused,omitzero"`
+	// Full is empty unless requests are refused for lack of memory. It then names the members with the least.
+	Full string `json:"full,omitzero"`
 	// FrozenSequenceCount is how many sequences issue nothing until they are restarted.
 	FrozenSequenceCount int `json:"frozen_sequence_count,omitzero"`
 	// KeysDigest is equal on nodes that have the same API keys, permissions and quotas. It is "none" on a node without

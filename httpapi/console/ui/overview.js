@@ -39,8 +39,9 @@ export function showCluster(response, section) {
   setText($('node'), node);
   setText($('clock'), utc());
   const [severity, summary] = health(cluster), paused = cluster.grants_paused;
-  $('health').className = paused ? 'bad' : severity;
-  setText($('health'), paused ? `Grants are paused · ${summary}` : summary);
+  $('health').className = paused || cluster.full ? 'bad' : severity;
+  const refusal = paused ? 'Grants are paused' : cluster.full && `New leases are refused: ${cluster.full}`;
+  setText($('health'), refusal ? `${refusal} · ${summary}` : summary);
   $('paused').hidden = !paused;
   setText($('warning'), warning && `Warning: ${warning}`);
   $('frozen').hidden = !cluster.frozen_sequence_count;

@@ -24,6 +24,7 @@ func wireCluster(s cluster.Status) wire.Cluster {
 		Nodes:        make([]wire.Node, len(s.Nodes)),
 
 		GrantsPaused:        s.GrantsPaused,
+		Full:                s.Full,
 		FrozenSequenceCount: s.FrozenSequences,
 	}
 	for i, n := range s.Nodes {

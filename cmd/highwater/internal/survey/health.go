@@ -15,6 +15,7 @@ import (
 // The states that health --cluster reports.
 const (
 	Healthy     = "healthy"
+	Full        = "full" // but otherwise healthy, so that a node may restart with more memory
 	Degraded    = "degraded"
 	Unavailable = "unavailable"
 )
@@ -46,6 +47,16 @@ func (c *Health) degrade(causes ...string) {
 	}
 }
 
+// addFull adds the cluster's reason for being full, if it has one.
+func (c *Health) addFull(why string) {
+	if why == "" {
+		return
+	}
+	if c.Causes = append(c.Causes, why); c.State == Healthy {
+		c.State = Full
+	}
+}
+
 // CheckCluster finds out whether the cluster can spare a node. It returns an error only if it cannot judge the cluster, as
 // without an API key.
 func (e Endpoints) CheckCluster(ctx context.Context, c *client.Client) (Health, error) {
@@ -74,6 +85,7 @@ func (e Endpoints) CheckCluster(ctx context.Context, c *client.Client) (Health, 
 			found.Views = e.AskAll(ctx)
 			found.degrade(splitBrain(found.Views)...)
 			found.degrade(unreachableVoters(ctx, e, seen, found.Views)...)
+			found.addFull(seen.Full)
 			return found, ctx.Err()
 		}
 		select {
