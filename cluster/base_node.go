@@ -21,13 +21,14 @@ const logInterval = 10 * time.Second
 // baseLayer holds what every part of a node uses.
 type baseLayer struct {
 	*lifecycle
-	cfg       Config
-	initial   member.List // --initial-cluster
-	serverID  raft.ServerID
-	metrics   metrics
-	waits     waits
-	freeLists freeLists
-	up        upcalls
+	cfg          Config
+	predecessors []string    // the IDs of the clusters that this one replaces, besides those in the stored identity
+	initial      member.List // --initial-cluster
+	serverID     raft.ServerID
+	metrics      metrics
+	waits        waits
+	freeLists    freeLists
+	up           upcalls
 
 	store        *storage.Store
 	network      *peer.Network

@@ -88,6 +88,13 @@ func (ms *membership) exitRemoved(reason string) {
 	ms.node.fail(hint.With(errors.New(reason), "to add it again, %s", remedy))
 }
 
+// exitReplaced stops a node whose cluster has a successor. Its data may be the newest that there is.
+func (ms *membership) exitReplaced(reason string) {
+	ms.removed.Store(true)
+	ms.node.fail(hint.With(errors.New(reason), "keep this node's data; if that cluster is a rehearsal or a mistake, stop it and "+
+		"restart this node; otherwise see Recover from a lost quorum in docs/incidents.md"))
+}
+
 // serve executes a memberRequest on the leader, in the background.
 func (ms *membership) serve(c *call) {
 	data := slices.Clone(c.data)

@@ -201,7 +201,7 @@ func TestNoRejoinAfterRecovery(t *testing.T) {
 	}
 	c.start("n1")
 	c.start("n2")
-	c.ended("n2", "was removed from the cluster")
+	c.ended("n2", "was replaced by cluster")
 }
 
 func TestRejoinsAfterTheLeadersLastAppend(t *testing.T) {

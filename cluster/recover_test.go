@@ -136,7 +136,7 @@ func TestSurvivorIsRecovered(t *testing.T) {
 	for _, old := range found {
 		select {
 		case <-old.Done():
-			if !strings.Contains(old.Err().Error(), "was removed from the cluster (reported by") {
+			if !strings.Contains(old.Err().Error(), "was replaced by cluster") {
 				t.Error(old.Err())
 			}
 		case <-c.context().Done():

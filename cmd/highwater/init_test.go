@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/certs"
+	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 )
 
 // filesBelow returns the contents of all files, by their relative paths.
@@ -156,4 +157,17 @@ func TestNewClusterNeedsAnEmptyDirectory(t *testing.T) {
 	expect(t, exitDone, "", "init", "--dir", dir, "n1=127.0.0.1:1")
 	must(t, os.WriteFile(filepath.Join(dir, "NOTES"), nil, 0o600))
 	expect(t, exitDone, "", "init", "--dir", dir, "n2=127.0.0.1:3")
+}
+
+func TestNewNodeReplacesWhatTheOthersReplace(t *testing.T) {
+	t.Parallel()
+	dir, old := t.TempDir(), strings.Repeat("a", 32)
+	expect(t, exitDone, "", "init", "--dir", dir, "n1=127.0.0.1:1")
+	_, err := setup.MarkReplaced(dir, []string{old})
+	must(t, err)
+	expect(t, exitDone, "", "init", "--dir", dir, "n2=127.0.0.1:3")
+	settings, err := os.ReadFile(filepath.Join(dir, "n2", setup.SettingsFile))
+	if got := setup.Replaced(settings); err != nil || len(got) != 1 || got[0] != old {
+		t.Errorf("the new node replaces %q (%v), want %s", got, err, old)
+	}
 }

@@ -3,10 +3,14 @@
 package apply
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 var startAll = strings.Fields("--start n1 --start n2 --start n3")
@@ -147,4 +151,18 @@ func TestRecoveryFindsHiddenDataAndPrefersNewerMemory(t *testing.T) {
 	c.wantText(output, "restore the newest of those backups")
 	c.wantText(c.sh("highwater sequence list"), "1500")
 	c.wantVoters(three...)
+}
+
+func TestRehearsalRebuildsABackupInANewDirectory(t *testing.T) {
+	c := newCluster(t)
+	c.Boot(three...)
+	c.init("n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
+	backup := testkit.Path("test/compat/testdata/" + testbin.Latest() + ".backup")
+	production := regexp.MustCompile(`[0-9a-f]{32}`).FindString(c.sh("highwater snapshot inspect " + backup))
+
+	c.apply(done, "--recover", "--from-backup", backup, "--package", c.deb, "--sequence", "orders=200", "--resume")
+	c.wantVoters(three...)
+	c.wantText(c.sh("highwater next orders"), "200")
+	c.want("the nodes that run to replace the backup's cluster", c.runningWith("REPLACES="+production), three...)
+	c.changesNothing(done)
 }

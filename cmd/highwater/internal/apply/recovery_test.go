@@ -24,8 +24,12 @@ func disaster(t *testing.T, size int, name string, script func(s *sim, command R
 	story(t, func(s *sim) {
 		s.startByHand(size)
 		s.finish(Request{})
-		script(s, s.suffer(simDisasters[slices.IndexFunc(simDisasters, func(d simDisaster) bool { return strings.HasPrefix(d.name, name) })]))
+		script(s, s.suffer(disasterNamed(name)))
 	})
+}
+
+func disasterNamed(name string) simDisaster {
+	return simDisasters[slices.IndexFunc(simDisasters, func(d simDisaster) bool { return strings.HasPrefix(d.name, name) })]
 }
 
 const (
@@ -243,15 +247,33 @@ func TestSequenceThatIsTriedAfterTheQuestionMustBeNamedToo(t *testing.T) {
 	})
 }
 
-func TestFoundersKnowWhichClusterTheyReplace(t *testing.T) {
-	disaster(t, 3, withoutBackup, func(s *sim, command Request) {
-		s.newRun(command).says("")
-		for _, m := range s.machines {
-			if got, left := m.process.settings["HIGHWATER_REPLACES"], settingsOf(m.files)["HIGHWATER_REPLACES"]; got != s.replaces.id || left != "" {
-				t.Errorf("%s has started to replace %q, and its settings keep %q; want %s, and nothing", m.id, got, left, s.replaces.id)
-			}
+// wantReplaced checks that every node runs with the IDs of all earlier clusters, and that the directory has them.
+func (s *sim) wantReplaced() {
+	s.t.Helper()
+	var want []string
+	for _, c := range s.clusters[:len(s.clusters)-1] {
+		want = append(want, c.id)
+	}
+	for id, files := range s.readNodes() {
+		running, stored := s.machine(id).process.settings[setup.ReplacesSetting], setup.Replaced(files[settingsFile])
+		if running != strings.Join(want, ",") || !slices.Equal(stored, want) {
+			s.t.Errorf("%s runs to replace %q, and the directory has %q; want %q", id, running, stored, want)
 		}
-	})
+	}
+}
+
+func TestEveryNodeReplacesEveryEarlierCluster(t *testing.T) {
+	for _, name := range []string{emptyMajority, withBackup, withoutBackup} {
+		disaster(t, 3, name, func(s *sim, command Request) {
+			s.newRun(command).says("")
+			s.wantReplaced()
+			s.newRun(s.suffer(disasterNamed(withoutBackup))).says("")
+			s.wantReplaced()
+			if again := s.newRun(Request{}).says(""); len(again.plan) > 0 {
+				t.Errorf("after the recoveries, the plan is %v, want none", again.plan)
+			}
+		})
+	}
 }
 
 func TestTokenFloorCountsInEveryKindOfRecovery(t *testing.T) {

@@ -106,7 +106,7 @@ func (r *simRun) checkSuccess() {
 			continue
 		}
 		for _, name := range changedVariables(m.process.settings, settingsOf(files)) {
-			if !slices.Contains(joinSettings, name) && name != setup.FormedSetting && name != "HIGHWATER_PAUSED" && name != "HIGHWATER_REPLACES" {
+			if !slices.Contains(joinSettings, name) && name != setup.FormedSetting && name != "HIGHWATER_PAUSED" {
 				r.violate("rule 4: %s runs with another %s", id, name)
 			}
 		}

@@ -157,7 +157,7 @@ func (n *Node) Wait(ctx context.Context) error {
 	err := errors.Join(reason, n.Close())
 	if n.cluster.RejoinsOnRestart() {
 		// If the process exited, its supervisor would restart it and undo the removal.
-		n.logger.Warn("this node was removed; idle until it is stopped or restarted")
+		n.logger.Warn("this node was removed or replaced; idle until it is stopped or restarted")
 		<-ctx.Done()
 		return nil
 	}

@@ -4,6 +4,7 @@ import (
 	"net"
 	"path"
 	"slices"
+	"strings"
 )
 
 // addressSettings returns the names and values of the settings that follow from a node's address.
@@ -51,6 +52,9 @@ func (c *configuration) add(n Node, given []Node) *member {
 	}
 	if slices.ContainsFunc(c.members, (*member).saysFormed) {
 		s.set(formed, "true")
+	}
+	if ids := c.replaced(); ids != nil {
+		s.set(replaces, strings.Join(ids, ","))
 	}
 	if c.inherit {
 		c.bequeath(m)

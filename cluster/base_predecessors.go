@@ -1,0 +1,33 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/highwater/highwater/cluster/internal/member"
+	"github.com/highwater/highwater/cluster/internal/storage"
+	"github.com/highwater/highwater/internal/hint"
+)
+
+// No node can tell a rehearsal from a rebuild whose old cluster was only cut off. So the operator says which it is, with
+// Config.Replaces on every node. That is never stored, because a rehearsal's data directory must be harmless under
+// production's settings.
+
+// loadPredecessors refuses a node of a cluster that its own settings call replaced.
+func (n *baseLayer) loadPredecessors() error {
+	if own := n.store.Identity().ClusterID; slices.Contains(n.cfg.Replaces, own) {
+		return hint.With(fmt.Errorf("--replaces: names %s, the cluster of the data in %s", own, n.cfg.DataDir),
+			"keep this node's data; to join the new cluster, move it aside; if the old cluster is to stay, remove its ID from the setting")
+	}
+	n.predecessors = slices.Concat(n.cfg.Replaces, storage.ReadNote[[]string](n.store, storage.NotePredecessors))
+	return nil
+}
+
+// identity is the stored one, with every cluster that this one replaces. A node replaces none until it has a cluster.
+func (n *baseLayer) identity() member.Identity {
+	id := n.store.Identity()
+	if len(n.predecessors) > 0 && id.ClusterID != "" && !slices.Contains(n.predecessors, id.ClusterID) {
+		id.Replaces = slices.Concat(id.Replaces, n.predecessors)
+	}
+	return id
+}

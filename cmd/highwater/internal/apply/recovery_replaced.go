@@ -1,0 +1,66 @@
+package apply
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+)
+
+// markReplaced names the old clusters in every node's settings, for good. A node refuses to start with its own cluster
+// among them, so this waits until the old data is set aside.
+func (r *Run) markReplaced(ctx context.Context) error {
+	h := r.facts.lineage
+	ids := slices.Clone(h.Clusters)
+	for _, m := range r.facts.machines { // a recovery by hand is not in the lineage
+		ids = append(ids, setup.Replaced(m.want[settingsFile])...)
+	}
+	slices.Sort(ids)
+	r.replaced = slices.DeleteFunc(slices.Compact(ids), func(id string) bool { return id == h.Recovery.NewCluster })
+	if len(r.replaced) == 0 {
+		return nil
+	}
+	r.dir.addRevision(r.revision)
+	if err := r.dir.saveRecord(); err != nil {
+		return err
+	}
+	changed, err := setup.MarkReplaced(r.dir.path, r.replaced)
+	if r.dir.changed = r.dir.changed || changed; err != nil {
+		return err
+	}
+	return r.onAll(r.locked, func(m *machine, _ connection) error {
+		m.setWant(r.withReplaced(m.want))
+		m.check.environment[setup.ReplacesSetting] = strings.Join(r.replaced, ",")
+		if slices.Equal(setup.Replaced(m.have[settingsFile]), r.replaced) {
+			return nil
+		}
+		if err := r.put(ctx, m, r.withReplaced(pick(m.have, []string{settingsFile})), m.isNew()); err != nil {
+			return fmt.Errorf("%s was not set on %s: %w", setup.ReplacesSetting, m.id, err)
+		}
+		return nil
+	})
+}
+
+// withReplaced returns a node's files with what markReplaced has written since the directory was read.
+func (r *Run) withReplaced(files setup.Files) setup.Files {
+	if len(r.replaced) > 0 {
+		files = maps.Clone(files)
+		files[settingsFile] = setup.WithReplaced(files[settingsFile], r.replaced)
+	}
+	return files
+}
+
+var replacesLine = regexp.MustCompile(`(?m)^[ \t]*` + setup.ReplacesSetting + `=.*$`)
+
+// withoutReplaced returns a machine's files as the record of an unfinished recovery by v0.17.0 describes them.
+func withoutReplaced(files setup.Files) setup.Files {
+	if settings, exists := files[settingsFile]; exists {
+		files = maps.Clone(files)
+		files[settingsFile] = replacesLine.ReplaceAll(settings, nil)
+	}
+	return files
+}
