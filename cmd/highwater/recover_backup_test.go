@@ -63,16 +63,17 @@ func TestRebuildFromBackupStopsTheLostNodesAndKeepsTheirLeases(t *testing.T) {
 	expect(t, exitDone, "intact", "snapshot", "save", backup, third)
 	n.kill(0, 1, 2)
 	must(t, n.Wipe(2))
-	expect(t, exitDone, "Rebuilt n3", "recover", "--yes", "--node-id=n3", "--data-dir", n.DataDir(2), "--from-backup", backup)
-	n.start(2)
+	printed := expect(t, exitDone, "Rebuilt n3", "recover", "--yes", "--node-id=n3", "--data-dir", n.DataDir(2), "--from-backup", backup)
+	_, old, _ := strings.Cut(printed, "HIGHWATER_REPLACES=")
+	n.startWith(2, "--replaces", old[:min(len(old), 32)])
 	expect(t, exitDone, "cannot be renewed, and the last is over in 59m", "finish-recovery", "--yes", "--resume", third)
 	expect(t, exitBusy, "held by", "acquire", "job", third)
-	n.awaitLog(2, "this cluster now replaces")
 	for i := range 2 {
 		n.start(i)
 		if code := n.awaitExit(i); code != exitFailed {
 			t.Errorf("%s exited with %d, want %d", nodeID(i), code, exitFailed)
 		}
+		n.awaitLog(i, "keep this node's data")
 	}
 	expect(t, exitDone, "", "revoke", "job", third)
 	expect(t, exitDone, "", "acquire", "job", third)
