@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import test from "node:test";
+import { promisify } from "node:util";
 import { BadRequest, Evicted, fenced, GuardBusy, OutcomeUnknown, present } from "highwater";
 import { TestClient } from "highwater/testing";
 import mysql from "mysql2/promise";
@@ -37,6 +38,28 @@ async function blocked(observer, { threadId }) {
   const text = "SELECT 1 FROM information_schema.processlist WHERE id = ? AND info LIKE '%fence.high_water%'";
   while (!(await observer.query(text, [threadId]))[0].length);
 }
+
+scenario("statements, callbacks and streams work in the callback, and are refused afterwards", async (s) => {
+  const uses = await fenced(s.db, s.lease, async (db) => {
+    assert.ok(db instanceof s.db.constructor && db.threadId === s.db.threadId && db.connection === db.connection);
+    await assert.rejects(fenced(db, s.lease, assert.fail), BadRequest);
+    const core = db.connection, again = core.promise(), text = "SELECT 1 AS n";
+    const [prepared, withCallback] = [await db.prepare(text), await promisify(core.prepare).call(core, text)];
+    const uses = [
+      async () => (await db.execute(text))[0],
+      async () => (await again.query(text))[0],
+      async () => (await prepared.execute())[0],
+      () => promisify(withCallback.execute).call(withCallback, []),
+      () => promisify(core.query).call(core, text),
+      async () => core.query(text).stream().toArray(),
+    ];
+    for (const use of uses) assert.deepEqual(await use(), [{ n: 1 }]);
+    await s.write(1, db);
+    return [...uses, () => db.beginTransaction(), () => db.commit(), () => db.rollback()];
+  });
+  for (const use of uses) await assert.rejects(use, /BadRequest: the fenced block has ended/);
+  assert.deepEqual(await s.amounts(s.db), [1]);
+});
 
 scenario("an open transaction is refused, and neither committed nor rolled back", async (s) => {
   await s.db.query("CREATE TABLE pending (n int)");

@@ -2,8 +2,9 @@
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { once } from "node:events";
 import test from "node:test";
+import { promisify } from "node:util";
 import { BadRequest, Client, Evicted, fenced, GuardBusy, OutcomeUnknown, present, StaleToken } from "highwater";
 import { TestClient } from "highwater/testing";
 import pg from "pg";
@@ -89,13 +90,49 @@ scenario("a callback that rolls back and throws keeps its error", async ({ db, l
   await expectAmounts();
 });
 
-scenario("with the manual's allOrThrow, no task writes after the rollback", async ({ db, lease }) => {
-  const [source] = /async function allOrThrow[^`]*/.exec(readFileSync(process.argv[2], "utf8"));
-  const allOrThrow = new Function(`return ${source}`)();
-  await db.query("CREATE TEMPORARY TABLE saved (n int)");
-  const save = () => db.query("INSERT INTO saved VALUES (1)");
-  await assert.rejects(fenced(db, lease, () => allOrThrow([fail(), save().then(save)])), RangeError);
-  assert.equal((await db.query("TABLE saved")).rowCount, 0);
+eitherWay("the callback's connection refuses every form of statement afterwards", async (s) => {
+  const lent = await fenced(s.connection, s.lease, (db) => ({ db, query: db.query }));
+  await assert.rejects(lent.db.query("SELECT 1"), /BadRequest: the fenced block has ended/);
+  await assert.rejects(lent.query("SELECT 1"), BadRequest);
+  await assert.rejects(promisify(lent.db.query)("SELECT $1", [1]), BadRequest);
+  assert.ok(await new Promise((callback) => lent.db.query({ text: "SELECT 1", callback })) instanceof BadRequest);
+  assert.throws(() => lent.db.query(new pg.Query("SELECT 1")), BadRequest);
+  await assert.rejects(fenced(lent.db, s.lease, assert.fail), BadRequest);
+  await fenced(s.connection, s.lease, async (db) => {
+    await assert.rejects(s.write(1, lent.db), BadRequest);
+    await assert.rejects(fenced(db, s.lease, assert.fail), BadRequest);
+    await s.write(2, db);
+  });
+  await s.expectAmounts(2);
+});
+
+scenario("the callback's connection works like the client", async ({ db: client, lease, write, expectAmounts }) => {
+  await fenced(client, lease, async (db) => {
+    assert.ok(db instanceof pg.Client && db.constructor === pg.Client && db.query === db.query);
+    assert.equal(db.on("notice", () => {}), db);
+    db.tenant = db.escapeIdentifier("a");
+    assert.deepEqual((await promisify(db.query).call(db, { name: "one", text: "SELECT 1 AS n" })).rows, [{ n: 1 }]);
+    const streaming = new pg.Query("SELECT 2 AS n");
+    assert.equal(db.query(streaming), streaming);
+    assert.deepEqual((await once(streaming, "row"))[0], { n: 2 });
+    const listeners = client.listenerCount("error");
+    await present(db, lease);
+    assert.equal(client.listenerCount("error"), listeners);
+    void write(1, db); // the client has queued it before the commit
+  });
+  assert.equal(client.tenant, '"a"');
+  await expectAmounts(1);
+});
+
+scenario("a wrapper can be frozen, and have private fields", async ({ db, lease, write, expectAmounts }) => {
+  class Wrapper {
+    #client = db;
+    get client() { return this.#client; }
+    query(...args) { return this.#client.query(...args); }
+  }
+  await fenced(new Wrapper(), lease, (lent) => write(1, lent).then(() => assert.equal(lent.client, db)));
+  await fenced(Object.freeze(wrap(db)), lease, (lent) => write(2, lent));
+  await expectAmounts(1, 2);
 });
 
 eitherWay("a refused COMMIT is a plain failure", async ({ connection, db, lease, write, expectAmounts }) => {

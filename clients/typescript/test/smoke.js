@@ -40,6 +40,10 @@ for (const useFetch of [true, false]) {
   client.close();
 }
 
+// A task that outlives its transaction must not run a statement.
+const [late] = await db.begin((tx) => [() => tx`SELECT 1`]);
+await assert.rejects(async () => await late());
+
 // A transaction whose session has ended must not continue on another connection.
 let evicted;
 await assert.rejects(db.begin(async (tx) => {
