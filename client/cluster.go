@@ -84,6 +84,13 @@ func (c *Client) ResumeNode(ctx context.Context) (wire.Resumed, error) {
 	return send(ctx, c, request{method: http.MethodDelete, path: "/v1/node/pause", once: true}, decode[wire.Resumed])
 }
 
+// ResumeNodeDespiteOverflow is ResumeNode, even if [lease.Pause] has overflowed nodes. The caller vouches that every
+// sequence which applications start has been given its start.
+func (c *Client) ResumeNodeDespiteOverflow(ctx context.Context) (wire.Resumed, error) {
+	r := request{method: http.MethodDelete, path: "/v1/node/pause?accept_overflow=true", once: true}
+	return send(ctx, c, r, decode[wire.Resumed])
+}
+
 // Ready returns nil if the first endpoint knows a leader, is caught up and can write to its disk. It does not retry.
 func (c *Client) Ready(ctx context.Context) error {
 	r := get("/readyz")

@@ -52,7 +52,8 @@ func (n *Node) GetPause() lease.Pause {
 	return pause
 }
 
-// CheckResume refuses to end this node's pause while an application is known to wait for a start that could repeat values.
+// CheckResume refuses to end this node's pause while an application is known to wait for a start that could repeat values,
+// or a node has refused more starts than it could record.
 func (n *Node) CheckResume() error {
 	if !n.paused() {
 		return nil

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -18,6 +19,10 @@ type diskMonitor struct {
 	node          *viewLayer
 	problem       task.Value[error]
 	refusesWrites atomic.Bool
+}
+
+func (d *diskMonitor) filesDisappeared() bool {
+	return errors.Is(d.problem.Load(), storage.ErrDisappeared)
 }
 
 // warning reports a slow disk, or returns "".

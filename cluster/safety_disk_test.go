@@ -197,6 +197,9 @@ func testDirectoriesAreGone(t *testing.T) {
 	}
 	take(old)
 	c.leader() // a different one, which is ready
+	c.eventually("the leader reports only that node", func() bool {
+		return !slices.ContainsFunc(c.leader().Status().Nodes, func(s NodeStatus) bool { return s.FilesDisappeared != (s.ID == old.cfg.NodeID) })
+	})
 	c.mustAcquire(old, "b", time.Hour)
 	for _, name := range c.others(old.cfg.NodeID) {
 		take(c.node(name))
@@ -212,6 +215,9 @@ func testDirectoriesAreGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.eventually("other files are there", func() bool { return strings.Contains(hint.Of(old.Ready()), "delete nothing") })
+	if old.disk.filesDisappeared() {
+		t.Error("filesDisappeared is true for files that were replaced, want false")
+	}
 	for _, n := range c.running() {
 		if err := errors.Join(os.RemoveAll(n.cfg.DataDir), os.Rename(away(n), n.cfg.DataDir)); err != nil {
 			t.Fatal(err)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/cluster/internal/nodetest"
+	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -50,6 +51,69 @@ func TestRefusedStartDoesNotKeepANodeOfAServingClusterPaused(t *testing.T) {
 		c, _ := startWithPause(t, 3, "n3")
 		c.node("n3").NoteRefusedStart("invoices")
 		c.eventually("n3 may resume", func() bool { return c.node("n3").CheckResume() == nil })
+	})
+}
+
+func TestJoinedNodeKeepsItsRefusedStartsWhileTheClusterIsPaused(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
+		c, _ := startWithPause(t, 1, "n1")
+		c.prepareJoinThrough("n2", c.node("n1")).Paused = nil
+		c.start("n2").NoteRefusedStart("before it is current")
+		c.waitReady("n2")
+		c.node("n2").NoteRefusedStart("invoices")
+		for range 2 {
+			time.Sleep(listenTime)
+			nodetest.WantError(t, c.node("n1").CheckResume(), "before it is current, invoices")
+			c.kill("n2")
+			c.start("n2")
+			c.waitReady("n2")
+		}
+	})
+}
+
+func TestPauseNamesTheMembersThatCouldNotBeAsked(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
+		c, _ := startWithPause(t, 3, "n1", "n2", "n3")
+		if got := c.node("n1").GetPause().Unasked; got != nil {
+			t.Errorf("Unasked = %v while all members run, want none", got)
+		}
+		c.kill("n3")
+		if got := c.node("n1").GetPause().Unasked; !slices.Equal(got, []string{"n3"}) {
+			t.Errorf("Unasked = %v, want n3", got)
+		}
+	})
+}
+
+func TestOverflowOfRefusedStartsKeepsEveryNodePaused(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
+		c, resume := startWithPause(t, 3, "n1", "n2", "n3")
+		start := func(name string) {
+			if _, _, err := c.leader().StartSequence(c.context(), lease.StartRequest{Name: name, Start: 2000}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		start("known")
+		n1 := c.node("n1")
+		if err := n1.catchUp(c.context()); err != nil {
+			t.Fatal(err)
+		}
+		n1.refused.names.Store(peer.RefusedSequences{Starts: slices.Repeat([]string{"recorded"}, maxRefused)})
+		n1.NoteRefusedStart("known")
+		if got := n1.GetPause().Overflowed; got != nil {
+			t.Errorf("Overflowed = %v after a start that cannot repeat values, want none", got)
+		}
+		n1.NoteRefusedStart("one too many")
+		start("recorded")
+		c.restartAll()
+		c.waitReady(c.names...)
+		for _, name := range c.names {
+			nodetest.WantError(t, c.node(name).CheckResume(), "more sequences than could be recorded on n1")
+		}
+		if err := c.node("n2").GetPause().CheckStarts(); err != nil {
+			t.Errorf("CheckStarts: %v, want only the overflow to remain", err)
+		}
+		resume()
+		c.eventually("n1 forgets the overflow", func() bool { return !c.node("n1").refused.names.Load().Overflowed })
 	})
 }
 

@@ -72,6 +72,8 @@ type NodeStatus struct {
 	CertificateExpiry time.Time
 	// Paused is the last result of its Config.Paused that this node has seen.
 	Paused bool
+	// FilesDisappeared reports that it runs although files of its data directory are gone, so that stopping it can lose data.
+	FilesDisappeared bool
 	// LeaderPriority is its Config.LeaderPriority, or 0 if it has not responded.
 	LeaderPriority int
 	// HandoverWithheld says why the leader does not hand over to it, although priorities call for that.
@@ -197,6 +199,7 @@ func (n *Node) nodeStatus(m member.Member, role Role, commit uint64) NodeStatus 
 
 func (s *NodeStatus) setHealth(reported peer.Status) {
 	s.Healthy, s.Reason, s.CertificateExpiry = reported.Healthy, reported.Reason, reported.CertificateExpiry
+	s.FilesDisappeared = reported.FilesDisappeared
 	if s.OwnReason, s.ClusterWarning = reported.OwnReason, reported.ClusterWarning; s.ClusterWarning == "" {
 		s.OwnReason = s.Reason
 	}
@@ -207,6 +210,7 @@ func (s *NodeStatus) setUnhealthy(reason string, f peer.Failure) {
 		reason += ": " + f.Detail
 	}
 	s.Healthy, s.Cause, s.Reason, s.OwnReason, s.ClusterWarning = false, f.Cause, reason, reason, ""
+	s.FilesDisappeared = false // it may have stopped
 }
 
 // behind returns how far applied lags commit. The two may have been read at different times.
@@ -261,6 +265,9 @@ func (n *Node) Ready() error {
 	}
 	e := unavailable(err.Error())
 	e.Leader, e.Procedure = n.leader.current().node, hint.Of(err)
+	if n.disk.filesDisappeared() {
+		e.Reason = lease.ReasonFilesDisappeared
+	}
 	return e
 }
 
@@ -336,6 +343,7 @@ func (n *Node) addHealth(s *peer.Status) {
 		s.OwnReason, s.ClusterWarning = joinReasons(reason, configured), unprotectedWarning(why)
 	}
 	s.Healthy, s.Reason, s.CertificateExpiry = healthy, joinReasons(reason, s.ClusterWarning, configured), expiry
+	s.FilesDisappeared = n.disk.filesDisappeared()
 }
 
 func joinReasons(reasons ...string) string {

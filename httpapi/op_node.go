@@ -43,7 +43,8 @@ type PauseRecorder interface {
 	// NoteRefusedStart is called for each start that [PauseChecker] has refused.
 	NoteRefusedStart(name string)
 	GetPause() lease.Pause
-	// CheckResume is called first when the node is to be resumed. If it fails, the node stays paused.
+	// CheckResume is called first when the node is to be resumed. If it fails, the node stays paused, unless the request
+	// accepts an overflow and GetPause has no refused starts.
 	CheckResume() error
 }
 
@@ -59,10 +60,16 @@ var getPause = operation[none, wire.Pause]{
 	},
 }
 
-var resume = operation[none, wire.Resumed]{
-	call: callMethod(func(a Resumer, _ context.Context, _ none) (wire.Resumed, error) {
+var resume = operation[bool, wire.Resumed]{
+	query: []string{"accept_overflow"},
+	parse: func(q *request) (bool, error) { return flag(q.query, "accept_overflow") },
+	call: callMethod(func(a Resumer, _ context.Context, acceptOverflow bool) (wire.Resumed, error) {
 		if recorder, ok := a.(PauseRecorder); ok {
-			if err := recorder.CheckResume(); err != nil {
+			err := recorder.CheckResume()
+			if err != nil && acceptOverflow {
+				err = recorder.GetPause().CheckStarts()
+			}
+			if err != nil {
 				return wire.Resumed{}, err
 			}
 		}
@@ -74,7 +81,13 @@ var resume = operation[none, wire.Resumed]{
 		node, _ := a.Names()
 		return wire.Resumed{Node: node, WasPaused: a.Resume()}, nil
 	}),
-	audit: func(q *request, _ none, _ wire.Resumed, err error) { q.audit(Change{Action: "resume"}, err) },
+	audit: func(q *request, acceptOverflow bool, _ wire.Resumed, err error) {
+		change := Change{Action: "resume"}
+		if acceptOverflow {
+			change.Detail = "accept_overflow"
+		}
+		q.audit(change, err)
+	},
 }
 
 func serveMetrics(q *request, _ none) (none, error) {
@@ -103,6 +116,7 @@ func (a *api) checkReady() error {
 	unready := &lease.Error{Code: lease.CodeNoLeader, Detail: "not ready: " + err.Error()}
 	if e, ok := errors.AsType[*lease.Error](err); ok {
 		unready.Detail, unready.Leader, unready.Procedure = "not ready: "+e.Detail, e.Leader, e.Procedure
+		unready.Reason = e.Reason
 	}
 	return unready
 }

@@ -74,6 +74,10 @@ const (
 	ReasonForgotten Reason = "forgotten"
 )
 
+// ReasonFilesDisappeared comes with the CodeNoLeader of a readiness check: the node runs although files of its data
+// directory are gone, so that stopping it can lose data.
+const ReasonFilesDisappeared Reason = "files_disappeared"
+
 // Applied says what a caller may conclude from a failure.
 type Applied string
 

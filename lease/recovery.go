@@ -53,10 +53,28 @@ type Pause struct {
 	UnknownSequences []string
 	// Listening is how much longer applications should get to retry their requests, before the lists count as complete.
 	Listening time.Duration
+	// Overflowed are the nodes that have refused more starts than they could record. RefusedStarts is then incomplete.
+	Overflowed []string
+	// Unasked are the members that did not respond. The other fields lack what those have recorded.
+	Unasked []string
 }
 
-// Check returns a CodeRefused error if there are refused starts.
+// Check returns a CodeRefused error if there are refused starts, or if a node has overflowed.
 func (p Pause) Check() error {
+	if err := p.CheckStarts(); err != nil || len(p.Overflowed) == 0 {
+		return err
+	}
+	return &Error{
+		Code: CodeRefused, Applied: AppliedNo,
+		Detail: "applications have tried to start more sequences than could be recorded on " + strings.Join(p.Overflowed, ", ") +
+			", and those could repeat values",
+		Procedure: "start every sequence that your applications start, above the highest value in your own data; " +
+			"then run highwater resume --accept-overflow",
+	}
+}
+
+// CheckStarts is Check for an operator who has accepted an overflow.
+func (p Pause) CheckStarts() error {
 	if len(p.RefusedStarts) == 0 {
 		return nil
 	}

@@ -40,6 +40,10 @@ func printPlan(w io.Writer, p *recovery.Plan) {
 	if len(p.RefusedStarts) > 0 {
 		fmt.Fprintln(w, "\nApplications have tried to start these sequences, so each needs --sequence:", strings.Join(p.RefusedStarts, ", "))
 	}
+	if len(p.Overflowed) > 0 {
+		fmt.Fprintf(w, "\nApplications have tried to start more sequences than could be recorded on %s, so look those up in your own data.\n",
+			strings.Join(p.Overflowed, ", "))
+	}
 	if len(p.UnknownSequences) > 0 {
 		fmt.Fprintln(w, "\nApplications have asked for these unknown sequences, which start above the floor without --sequence:",
 			strings.Join(p.UnknownSequences, ", "))

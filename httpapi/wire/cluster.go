@@ -105,6 +105,9 @@ type Node struct {
 	Commit string `json:"commit,omitzero"`
 	// Paused reports that the node was started with --paused or recovered, and has not been resumed.
 	Paused bool `json:"paused,omitzero"`
+	// FilesDisappeared reports that the node runs although files of its data directory are gone. It may have the only
+	// copy of the data.
+	FilesDisappeared bool `json:"files_disappeared,omitzero"`
 	// LeaderPriority is the node's --leader-priority.
 	LeaderPriority int `json:"leader_priority,omitzero"`
 	// HandoverWithheld says why the leader does not hand over to the node, although priorities call for that.

@@ -22,17 +22,20 @@ type Pause struct {
 	RefusedStarts    []string `json:"refused_starts"`
 	UnknownSequences []string `json:"unknown_sequences"`
 	ListeningMS      int64    `json:"listening_ms"`
+	Overflowed       []string `json:"overflowed_nodes,omitempty"`
+	Unasked          []string `json:"unasked_nodes,omitempty"`
 }
 
 // FromPause converts a pause to its response.
 func FromPause(p lease.Pause) Pause {
-	return Pause{p.RefusedStarts, p.UnknownSequences, p.Listening.Milliseconds()}
+	return Pause{p.RefusedStarts, p.UnknownSequences, p.Listening.Milliseconds(), p.Overflowed, p.Unasked}
 }
 
 // ToPause is the inverse of [FromPause].
 func (p Pause) ToPause() lease.Pause {
 	return lease.Pause{
 		RefusedStarts: p.RefusedStarts, UnknownSequences: p.UnknownSequences, Listening: time.Duration(p.ListeningMS) * time.Millisecond,
+		Overflowed: p.Overflowed, Unasked: p.Unasked,
 	}
 }
 

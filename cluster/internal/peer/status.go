@@ -76,6 +76,8 @@ type Status struct {
 	RefusedSequences RefusedSequences `json:"refused_sequences,omitempty"`
 	// LeaderPriority is the value of --leader-priority.
 	LeaderPriority int `json:"leader_priority,omitempty"`
+	// FilesDisappeared means that the node runs although files of its data directory are gone.
+	FilesDisappeared bool `json:"files_disappeared,omitzero"`
 	// SlowDisk means that the node warns about the latency of its writes.
 	SlowDisk bool `json:"slow_disk,omitempty"`
 	// Withheld has the handovers by priority that a leader withholds, by node ID.
@@ -95,6 +97,8 @@ func (s Status) Clock() time.Time { return time.UnixMilli(s.WallMS).Add(time.Sin
 type RefusedSequences struct {
 	Starts  []string `json:"starts,omitempty"`
 	Unknown []string `json:"unknown,omitempty"` // in requests for values
+	// Overflowed means that Starts was full, and lacks a name that matters.
+	Overflowed bool `json:"overflowed,omitzero"`
 }
 
 // Withheld says why a voter gets no handover by priority.

@@ -56,6 +56,9 @@ func (o *openFiles) changed(path string) (missing, replaced bool) {
 	return now.Size() < opened.Size(), false
 }
 
+// ErrDisappeared means that a file of the data directory is gone. The process may then have the only copy of its data.
+var ErrDisappeared = errors.New("the node's files have disappeared")
+
 // CheckPresent returns an error if a file that the next start needs has been deleted, replaced or truncated. The store
 // keeps using the files that it has open, and requests a new snapshot in place of a missing one.
 func (s *Store) CheckPresent() error {
@@ -98,7 +101,7 @@ func (s *Store) checkOpen(paths ...string) (err error) {
 }
 
 func (s *Store) disappeared(path string) error {
-	return hint.With(fmt.Errorf("the node's files have disappeared from %s (%s)", s.dir, s.within(path)),
+	return hint.With(fmt.Errorf("%w from %s (%s)", ErrDisappeared, s.dir, s.within(path)),
 		"do not stop it before running highwater snapshot save FILE, then replace it")
 }
 

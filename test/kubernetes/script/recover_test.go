@@ -140,11 +140,12 @@ kube() { :; }; run() { result= output=; }; noted() { :; }; ready=
 
 func TestRecoverStopsNoPodThatHasTheOnlyCopy(t *testing.T) {
 	for problem, want := range map[string]string{
-		"no leader":               "stops",
-		"no response within 10 s": "stops",
-		"the node's files have disappeared from /data": "the files have disappeared in highwater-2\n",
+		"no leader":                           "stops",
+		"no response within 10 s":             "stops",
+		`{"reason":"files_disappeared"}`:      "the files have disappeared in highwater-2\n",
+		`{"detail":"files have disappeared"}`: "the files have disappeared in highwater-2\n", // from v0.17.0
 	} {
-		got, err := bash(t, quiet+`ask_pod() { [ "$1" != highwater-2 ] || echo "`+problem+`"; return 1; }
+		got, err := bash(t, quiet+`ask_pod() { [ "$*" != "highwater-2 --json" ] || echo '`+problem+`'; return 1; }
 			parse_arguments highwater default --yes --from-backup b/daily --discard-data; main`)
 		if !strings.Contains(got, want) || (err == nil) != (want == "stops") {
 			t.Errorf("with a pod that says %q, the script printed %q and returned %v, want %q", problem, got, err, want)

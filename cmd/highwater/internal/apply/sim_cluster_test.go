@@ -267,7 +267,7 @@ func (s *sim) viewOf(m *simMachine) wire.Cluster {
 			n.Role = wire.RoleFollower
 		}
 		if other.isUp() && other.disk == nil {
-			n.Healthy, n.Reason = false, "the node's files have disappeared"
+			n.Healthy, n.FilesDisappeared, n.Reason = false, true, "its files are gone"
 		} else if !n.Healthy {
 			n.Reason = "unreachable"
 		}

@@ -27,6 +27,8 @@ type Cluster struct {
 	survey.Endpoints
 	// Note shows a message to the operator.
 	Note func(format string, args ...any)
+	// AcceptOverflow resumes the nodes even if one could not record every start that it has refused.
+	AcceptOverflow bool
 }
 
 // AwaitLeader replaces views until an endpoint serves or rejects the API key. It leaves errors to the next request.

@@ -12,13 +12,19 @@ import (
 // Listen gives applications the time to retry their requests, and then fails if the nodes would refuse to resume. It
 // leaves a node's other errors to the request that resumes it.
 func (r Cluster) Listen(ctx context.Context, views []survey.View) error {
+	_, err := r.listen(ctx, views)
+	return err
+}
+
+// listen also returns the members that could not be asked.
+func (r Cluster) listen(ctx context.Context, views []survey.View) (unasked []string, _ error) {
 	pause := r.pauseOf(ctx, views)
 	if pause.Listening > 0 && len(pause.RefusedStarts) == 0 {
 		r.Note("listening for %v, in case an application starts a sequence", (pause.Listening + time.Second - 1).Truncate(time.Second))
 		select {
 		case <-time.After(pause.Listening):
 		case <-ctx.Done():
-			return ctx.Err()
+			return nil, ctx.Err()
 		}
 		pause = r.pauseOf(ctx, views)
 	}
@@ -26,7 +32,13 @@ func (r Cluster) Listen(ctx context.Context, views []survey.View) error {
 		r.Note("warning: applications have asked for these unknown sequences, which will start above the floor: %s",
 			strings.Join(pause.UnknownSequences, ", "))
 	}
-	return pause.Check()
+	if len(pause.Unasked) > 0 {
+		r.Note("warning: could not ask %s which sequences applications have tried to start there", strings.Join(pause.Unasked, ", "))
+	}
+	if r.AcceptOverflow {
+		return pause.Unasked, pause.CheckStarts()
+	}
+	return pause.Unasked, pause.Check()
 }
 
 // pauseOf asks one paused node, which asks the others.

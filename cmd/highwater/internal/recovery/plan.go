@@ -60,6 +60,8 @@ type Plan struct {
 	// RefusedStarts and UnknownSequences have those of [lease.Pause] that --sequence does not name.
 	RefusedStarts    []string `json:"refused_starts"`
 	UnknownSequences []string `json:"unknown_sequences"`
+	// Overflowed has the nodes that could not record every refused start.
+	Overflowed []string `json:"overflowed_nodes,omitempty"`
 	// Unprotected has those of NeedStart that an application's own first start would unfreeze.
 	Unprotected []string `json:"-"`
 }
@@ -119,6 +121,7 @@ func (f Facts) Plan(given []Start) (*Plan, error) {
 	p := &Plan{
 		LastToken: f.LastToken, Guards: f.Guards, BlockedMS: f.BlockedMS,
 		RefusedStarts: unnamed(f.Pause.RefusedStarts), UnknownSequences: unnamed(f.Pause.UnknownSequences),
+		Overflowed: f.Pause.Overflowed,
 	}
 	p.Floor, p.FloorReason = f.floor(starts)
 	if p.Floor > f.MaxFloor {

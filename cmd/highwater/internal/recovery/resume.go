@@ -25,6 +25,8 @@ const (
 type Resumption struct {
 	Nodes       []wire.Resumed `json:"nodes"`
 	StillPaused []string       `json:"still_paused,omitempty"`
+	// Unasked has the members whose refused starts are unknown, because they did not respond.
+	Unasked []string `json:"unasked_nodes,omitempty"`
 	Risk
 	survey.FrozenSequences
 	members []wire.Node
@@ -93,8 +95,8 @@ func (r Cluster) ResumeIfSafe(ctx context.Context, plan *Plan) (done Resumption,
 //
 // During a recovery, the endpoints and the addresses of their names still include the lost machines. So one that does
 // not respond is no failure if every member is known to be resumed, or if another address of its name responds.
-func (r Cluster) Resume(ctx context.Context, views []survey.View, began time.Time, done *Resumption) error {
-	if err := r.Listen(ctx, views); err != nil {
+func (r Cluster) Resume(ctx context.Context, views []survey.View, began time.Time, done *Resumption) (err error) {
+	if done.Unasked, err = r.listen(ctx, views); err != nil {
 		return err
 	}
 	reached, failed := r.resumeAll(ctx, views, done)
@@ -142,6 +144,9 @@ func (r Cluster) resumeAt(ctx context.Context, d survey.Destination) (wire.Resum
 		return wire.Resumed{}, err
 	}
 	defer c.Close()
+	if r.AcceptOverflow {
+		return c.ResumeNodeDespiteOverflow(ctx)
+	}
 	return c.ResumeNode(ctx)
 }
 

@@ -43,6 +43,7 @@ func wireCluster(s cluster.Status) wire.Cluster {
 
 			OwnReason:        n.OwnReason,
 			ClusterWarning:   n.ClusterWarning,
+			FilesDisappeared: n.FilesDisappeared,
 			LeaderPriority:   n.LeaderPriority,
 			HandoverWithheld: n.HandoverWithheld,
 		}
