@@ -54,7 +54,7 @@ func TestApplyAdoptsTheFirstDirectoryAndItsMachines(t *testing.T) {
 	c.want("the nodes that accept the revoked key", c.accepting(leaked, three...))
 	c.want("the restarted nodes", c.restartedSince(before))
 
-	c.apply(done, "--package", c.deb)
+	c.apply(done, "--package", c.deb, "--raise-feature-level")
 	c.want("the upgraded nodes", c.upgraded(), three...)
 	c.changesNothing(done, "--package", c.deb)
 }
@@ -124,8 +124,10 @@ func TestApplyUpgradesACanaryFirstAndRollsBack(t *testing.T) {
 	canary := c.restartedSince(before)
 	c.want("the upgraded nodes", c.upgraded(), canary...)
 	c.want("the machines with the new binary", c.where("highwater version | grep -F "+version.Number), canary...)
-	c.apply(done, "--package", c.deb)
-	c.want("the upgraded nodes", c.upgraded(), three...)
+	c.wantText(c.apply(undone, "--package", c.deb), "--raise-feature-level")
+	if upgraded := c.upgraded(); len(upgraded) != 2 {
+		t.Errorf("the upgraded nodes are %v, want all but one, which keeps a rollback possible", upgraded)
+	}
 	c.apply(done, "--package", old)
 	c.want("the upgraded nodes after the rollback", c.upgraded())
 

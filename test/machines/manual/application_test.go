@@ -91,7 +91,7 @@ func takeNumber(c *client.Client, kind string, key *lease.Key) {
 	if held.Token != 0 {
 		c.Release(ctx, lease.ReleaseRequest{Resource: held.Resource, Token: held.Token}) // a leftover blocks nobody
 	}
-	if err == nil || errors.Is(err, lease.ErrLeaseLost) || errors.Is(err, lease.ErrLeaseHeld) || // a recovery has blocked it
+	if err == nil || errors.Is(err, lease.ErrLeaseLost) || errors.Is(err, lease.ErrLeaseHeld) || // a rebuild has kept it, but not its key
 		errors.Is(err, &lease.Error{Code: lease.CodeSequenceFrozen}) {
 		key.Text = ""
 	}

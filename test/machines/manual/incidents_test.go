@@ -62,9 +62,9 @@ const (
 		`await "grep worker-A n3/lib/highwater/log.db"; stop 3 2; sabotage log n3/lib/highwater/log.db worker-A worker-Z; start 3
 		await "highwater node list | grep 'state differs'"
 		`
-	// tokensIncrease checks that the lease from before the incident has ended, and that its token is not issued again.
-	// A recovery has blocked its resource, if the data had it.
-	tokensIncrease = `[ -z "$(highwater get invoices/B-1042 2> /dev/null || true)" ]
+	// tokensIncrease checks that the lease from before the incident has ended or is restored, and that its token is not
+	// issued again.
+	tokensIncrease = `[ -z "$(highwater get invoices/B-1042 --json 2> /dev/null | grep -v '"restored":true' || true)" ]
 		for r in invoices/B-1042 restored; do highwater revoke $r > /dev/null 2>&1 || true; done
 		NEXT=$(highwater acquire invoices/B-1042 --ttl 1h); [ "$NEXT" -gt "$TOKEN" ]` + "\n"
 	recovered = tokensIncrease + `VALUE=$(($(highwater next invoice-numbers) - $(cat start)))
@@ -130,8 +130,8 @@ var incidents = []incident{
 		smallTokens + working + restoredAll + `mv n1/usr/bin/highwater{,.real}
 		printf '#!/bin/sh\nHIGHWATER_PAUSED=false exec /usr/bin/highwater.real "$@"' > n1/usr/bin/highwater; chmod +x n1/usr/bin/highwater`,
 		staysSmall},
-	{"restored beside released nodes", restoredVolumes,
-		smallTokens + "install_package highwater-old 2 3\n" + working + restoredAll, staysSmall},
+	{"restored from before an upgrade", restoredVolumes,
+		smallTokens + "install_package highwater-old 2 3\n" + working + restoredAll + "install_package highwater-linux-amd64 2 3", staysSmall},
 	{"late node", "One node has diverged" + thenFinish,
 		smallTokens + working + restoredMajority + `for n in 1 2; do printf '\nHIGHWATER_PAUSED=true' >> n$n/etc/highwater.env; done
 		start 1 2; await highwater floor --at-least 1; start 3`,
