@@ -1,5 +1,6 @@
 """An application keeps its behaviour when it adds LeasedTask. lostjobs_test.go checks that no job is lost."""
 
+import pickle
 import unittest
 from unittest import mock
 
@@ -12,6 +13,7 @@ from django.db import transaction
 
 import highwater.testing
 from highwater.celery import LeasedTask
+from pages import run_blocks
 
 settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}})
 django.setup()
@@ -76,3 +78,62 @@ class Tasks(unittest.TestCase):
             task.apply_async_on_commit([2])
             self.assertEqual(runs, [])
         self.assertEqual(runs, [1, 2])
+
+    def test_a_signature_waits_for_the_commit_with_its_options(self):
+        task = self.task(lambda task, ids: None)
+        with mock.patch.object(task, "apply_async") as send:
+            with transaction.atomic():
+                job = task.s().set(priority=3).clone().delay(1)
+                send.assert_not_called()
+            send.assert_called_once_with((1,), {}, priority=3, task_id=job.id)
+
+    def test_signatures_still_form_a_chain(self):
+        task = self.task(lambda task, ids: ids + 1)
+        flow = pickle.loads(pickle.dumps(task.s(1))) | task.s() | task.s()
+        with start_worker(self.app, perform_ping_check=False, shutdown_timeout=180):
+            self.assertEqual(flow.delay().get(timeout=180, interval=0.01), 4)
+
+    def define(self, base=LeasedTask, **options):
+        def export(task, order, style="csv", *, urgent=False):
+            return task.lease.resource
+
+        client = highwater.testing.Client()
+        return Celery().task(export, base=base, bind=True, client=client, shared=False, lazy=False, **options)
+
+    def test_a_function_of_the_arguments_names_the_resource(self):
+        class Method(LeasedTask):
+            def resource(self, order, style):
+                return f"{order['id']}/{style}"
+
+        for options in (
+            {"resource": lambda order, style, urgent: f"{order['id']}/{style}"},
+            {"resource": lambda style, order: f"{order['id']}/{style}"},
+            {"resource": lambda order, **others: f"{order['id']}/{others['style']}"},
+            {"resource": lambda o, s, urgent: f"{highwater.name_segment(o['id'])}/{s}"},
+            {"resource": lambda *args, **kwargs: f"{args[0]['id']}/{args[1]}"},
+            {"base": Method},
+        ):
+            task = self.define(**options)
+            self.assertEqual([task({"id": 7}), task(order={"id": 7}, style="pdf")], ["7/csv", "7/pdf"])
+
+    def test_the_manuals_function_names_the_resource(self):
+        seen = []
+        names = {"app": self.app, "LeasedTask": LeasedTask, "save_event": lambda lease, _: seen.append(lease.resource)}
+        task = run_blocks("recipes.md", "def account_of", __name__="recipe", **names)["apply_event"]
+        task.client = highwater.testing.Client()
+        task({"account_id": 42})
+        self.assertEqual(seen, ["accounts/42"])
+
+    def test_a_task_that_cannot_run_is_refused_when_it_is_defined(self):
+        for message, options in {
+            r"\{id\}, .* \(order, style, urgent\)": {"resource": "exports/{id}"},
+            r"\{order\[id\]\}, .* or give a function": {"resource": "exports/{order[id]}"},
+            "must be a name with fields": {"resource": "exports/{order"},
+            "must not have an empty": {"resource": "exports//{order}"},
+            "must be a function of the arguments": {"resource": lambda missing: missing},
+            "not NoneType": {},
+            "has 'timeout'": {"resource": "exports", "hold_options": {"timeout": 1}},
+            "wait must be": {"resource": "exports", "hold_options": {"wait": "1s"}},
+        }.items():
+            with self.subTest(message), self.assertRaisesRegex(highwater.BadRequest, message):
+                self.define(**options)

@@ -8,7 +8,7 @@ import re
 import socket
 from collections.abc import Mapping
 from datetime import timedelta
-from typing import Any
+from typing import Any, cast
 from urllib.parse import quote
 
 from ._errors import BadRequest
@@ -72,12 +72,13 @@ def name(field: str, value: str, limit: int = MAX_NAME) -> str:
     return value
 
 
-def name_segment(text: str) -> str:
+def name_segment(text: str | int) -> str:
     """Turn any text, such as a URL, into one valid name segment of at most 128 bytes.
 
-    Different texts give different segments, and the Go and TypeScript clients give the same result.
+    Different texts give different segments, and the Go and TypeScript clients give the same result. An integer stands
+    for its decimal digits.
     """
-    data = string("text", text).encode("utf-8", "surrogatepass")
+    data = string("text", str(text) if type(text) is int else cast(str, text)).encode("utf-8", "surrogatepass")
     escaped = quote(data, safe="")
     if escaped not in ("", ".", "..") and len(escaped) <= 128:
         return escaped

@@ -1,0 +1,158 @@
+"""Celery tasks that run under a lease.
+
+    @app.task(base=LeasedTask, bind=True, resource="exports/{export_id}")
+    def export(self, export_id):
+        with highwater.django.fenced(self.lease):
+            ...
+"""
+
+import copy
+import functools
+import inspect
+import sys
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from celery import Signature, Task, current_task, uuid
+
+from .._client import Client
+from .._errors import BadRequest
+from .._holding.lease import Lease
+from . import _calls
+from ._job import Job
+from ._runs import Run, check_options, current_lease, run_item
+
+__all__ = ["LeasedTask"]
+
+
+class LeasedTask(Task):
+    """A task that runs at least once for each job, and for one job at a time on each resource.
+
+    A job that has not started goes back to its queue for as long as it cannot have its lease. Once it has started, its
+    own error fails it, and a lost lease repeats it up to `max_crashes`. Neither return counts toward `max_retries`.
+    Give the attributes to `app.task`, or set them in a subclass.
+    """
+
+    resource: str | Callable[..., str]
+    """The name to lease, in which each `{field}` is one of the task's arguments after `name_segment`. Or a function of
+    those arguments that returns the name."""
+    coalesce = False
+    """Skip a job if a run with the same arguments has both begun and succeeded since the job was sent."""
+    max_crashes = 10
+    """Fail a job with `MaxRetriesExceededError` once that many runs have killed their worker, or lost their lease."""
+    client: Client | None = None
+    """The default is a client with the settings of the environment."""
+    hold_options: Mapping[str, Any] = {}
+    """`ttl`, `wait`, `max_hold`, `seal`, `holder` and `metadata`, as for `Client.hold`."""
+
+    acks_late = reject_on_worker_lost = True
+
+    def __init__(self) -> None:
+        """Raise `BadRequest` if no job could run with the task's `resource` or `hold_options`."""
+        super().__init__()
+        _calls.check_resource(self)
+        check_options(self)
+        if type(self).__call__ is not LeasedTask.__call__:  # an override can call run itself, as Flask's does
+            self.run = _only_under_a_lease(self, self.run)  # type: ignore[has-type]
+
+    @property
+    def lease(self) -> Lease:
+        """The lease of the job that is running."""
+        return current_lease.get()
+
+    def delay(self, *args: Any, **kwargs: Any) -> Any:
+        """Send a job. In a transaction of Django's default database, send it when that commits."""
+        return _send_on_commit(self, args, kwargs, {}) if _must_await_commit(self) else self.apply_async(args, kwargs)
+
+    def signature(self, *args: Any, **kwargs: Any) -> Any:
+        """Return a signature whose `delay` waits for Django's commit, as the task's does."""
+        return _Signature.of(super().signature(*args, **kwargs))
+
+    def delay_on_commit(self, *args: Any, **kwargs: Any) -> None:
+        """As in Celery's `DjangoTask`, which this class replaces."""
+        self.apply_async_on_commit(args, kwargs)
+
+    def apply_async_on_commit(self, *args: Any, **kwargs: Any) -> None:
+        """As in Celery's `DjangoTask`, which this class replaces."""
+        from django.db import transaction
+
+        transaction.on_commit(functools.partial(self.apply_async, *args, **kwargs))
+
+    def retry(self, args: Any = None, kwargs: Any = None, exc: Any = None, *more: Any, **options: Any) -> Any:
+        """As in Celery, except that an error from a lost lease spends no retry, also under `autoretry_for`."""
+        job = getattr(self.request, "highwater_job", None)
+        if job and exc and job.run.is_loss(exc):
+            raise exc
+        return super().retry(args, kwargs, exc, *more, **options)
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        """Run the task under its lease. A direct or eager call has no queue to go back to, so it raises any error."""
+        call = inspect.signature(self.run).bind(*args, **kwargs)
+        call.apply_defaults()
+        resource = _calls.resource(self, call)
+        request, work = self.request, functools.partial(super().__call__, *args, **kwargs)
+        # A recursive call sees the worker's request too.
+        if not (request.called_directly or request.is_eager or hasattr(request, "highwater_job")):
+            request.highwater_job = job = Job(self, resource)
+            return job.deliver(call, work)
+        if _is_item_of_a_chunk():
+            return run_item(self, resource, work)
+        with Run(self, resource).hold():
+            return work()
+
+    def on_success(self, retval: Any, task_id: str, args: Any, kwargs: Any) -> None:
+        """Record the job, now that its result is stored and its chain has continued. An override must call this."""
+        if job := getattr(self.request, "highwater_job", None):
+            job.record_delivery()
+        super().on_success(retval, task_id, args, kwargs)
+
+
+def _only_under_a_lease(task: LeasedTask, run: Callable[..., Any]) -> Callable[..., Any]:
+    @functools.wraps(run)
+    def checked(*args: Any, **kwargs: Any) -> Any:
+        if not task.request.called_directly and not current_lease.get(None):
+            raise BadRequest(
+                f"{task.name} would run without its lease, because its __call__ does not call super().__call__; "
+                "put LeasedTask first among the base classes, and that method in a later one"
+            )
+        return run(*args, **kwargs)
+
+    return checked
+
+
+def _is_item_of_a_chunk() -> bool:
+    """Whether a worker runs `chunks`, `map` or `starmap`, which call the task directly for each item."""
+    if not current_task or current_task.name not in ("celery.map", "celery.starmap"):
+        return False
+    request = current_task.request
+    return not (request.called_directly or request.is_eager) and current_lease.get(None) is None
+
+
+def _must_await_commit(task: LeasedTask) -> bool:
+    db = sys.modules.get("django.db")
+    in_transaction = db and sys.modules["django.conf"].settings.configured and db.connection.in_atomic_block
+    return bool(in_transaction) and not task.app.conf.task_always_eager
+
+
+def _send_on_commit(task: LeasedTask, args: Any, kwargs: Any, options: Mapping[str, Any]) -> Any:
+    args, kwargs = copy.deepcopy((args, kwargs))  # the caller may change them before the commit
+    options = {**options, "task_id": options.get("task_id") or uuid()}
+    task.apply_async_on_commit(args, kwargs, **options)
+    return task.AsyncResult(options["task_id"])
+
+
+class _Signature(Signature):
+    @classmethod
+    def of(cls, plain: Any) -> Any:
+        signature = cls(plain, app=plain._app)
+        signature._type = plain._type
+        return signature
+
+    def clone(self, *args: Any, **kwargs: Any) -> Any:
+        return self.of(super().clone(*args, **kwargs))
+
+    def delay(self, *args: Any, **kwargs: Any) -> Any:
+        if not _must_await_commit(self.type):
+            return super().delay(*args, **kwargs)
+        job = self.clone(args, kwargs)
+        return _send_on_commit(self.type, job.args, job.kwargs, job.options)
