@@ -1,14 +1,18 @@
 import { createHash } from "node:crypto";
-import * as validate from "./validate.js";
+import { BadRequest } from "./errors.js";
+import { describe } from "./validate.js";
 
 const MAX_SEGMENT = 128;
 
 /**
  * Turns any text, such as a URL, into one valid segment of a name, of at most 128 bytes. Different texts give
- * different segments, barring a SHA-256 collision. The Go and Python clients give the same result.
+ * different segments, barring a SHA-256 collision. The Go and Python clients give the same result. An integer stands for its
+ * decimal digits.
  */
-export function nameSegment(text: string): string {
-  const bytes = Uint8Array.from([...validate.string("text", text)].flatMap(utf8));
+export function nameSegment(text: string | number | bigint): string {
+  if (typeof text === "bigint" || Number.isSafeInteger(text)) text = String(text);
+  if (typeof text !== "string") throw new BadRequest(`text must be a string or a safe integer, not ${describe(text)}`);
+  const bytes = Uint8Array.from([...text].flatMap(utf8));
   const escaped = Array.from(bytes, escapeByte).join("");
   if (!["", ".", ".."].includes(escaped) && escaped.length <= MAX_SEGMENT) return escaped;
   const suffix = `=${createHash("sha256").update(bytes).digest("hex")}`;

@@ -91,7 +91,7 @@ function tag(value: unknown): string {
 }
 
 /** Returns a number's value, or any other value's type. */
-function describe(value: unknown): string {
+export function describe(value: unknown): string {
   if (typeof value === "number" || value === null || value === undefined) return String(value);
   return `a value of type ${typeof value === "object" ? value.constructor?.name ?? "object" : typeof value}`;
 }

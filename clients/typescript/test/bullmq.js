@@ -1,4 +1,5 @@
-// The BullMQ worker of the manual, or a trigger. test/clients/scenarios/jobsite_test.go judges it.
+// The BullMQ worker of the manual, which NestJS builds if NEST is set, or a trigger.
+// test/clients/scenarios/jobsite_test.go judges it.
 
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
@@ -6,16 +7,34 @@ import { readFileSync } from "node:fs";
 import process, { argv, env, pid, stdin } from "node:process";
 import { createInterface } from "node:readline";
 import { Queue, Worker } from "bullmq";
-import { Client, leasedWorker, nameSegment } from "highwater";
+import { Client, fenced, LeaseHeld, leasedProcessor, leasedWorker, nameSegment } from "highwater";
 
 const [host, port] = env.BROKER.split(":"), connection = { host, port: Number(port) };
 
 const report = async (event, fields) => (await fetch(`${env.JUDGE}/${event}?${new URLSearchParams(fields)}`)).text();
 
-async function save({ job }, { resource, token, signal }) {
-  if (await report("run", { job, resource, token, pid }) === "ok") return;
-  if (!signal.aborted) await once(signal, "abort");
-  throw new Error("the connection was closed");
+const responses = {
+  ok() {},
+  async hang({ signal }) {
+    if (!signal.aborted) await once(signal, "abort");
+    throw new Error("the connection was closed");
+  },
+  fail() {
+    throw new LeaseHeld("the job needs another resource, which is held");
+  },
+  block() {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 16_000);
+  },
+  async misuse(lease) {
+    const db = new (await import("pg")).Client(env.POSTGRES_URL);
+    await db.connect();
+    await db.query("CREATE TEMPORARY TABLE credits (id int PRIMARY KEY)");
+    await fenced(db, lease, () => db.query("INSERT INTO credits VALUES (1), (1)").catch(() => {})).finally(() => db.end());
+  },
+};
+
+async function save({ job }, lease) {
+  await responses[await report("run", { job, resource: lease.resource, token: lease.token, pid })](lease);
 }
 
 class ReportingWorker extends Worker {
@@ -30,24 +49,63 @@ class ReportingWorker extends Worker {
   }
 }
 
+const recipe = (pattern) => pattern.exec(readFileSync(env.RECIPES, "utf8"))[1];
+const evaluate = (code, names) => new Function(...Object.keys(names), code)(...Object.values(names));
+
 function worker() {
-  const client = new Client(), [, recipe] = /```js\n(leasedWorker.*?)```/s.exec(readFileSync(env.RECIPES, "utf8"));
-  const names = { leasedWorker, Worker: ReportingWorker, connection, client, nameSegment, save };
-  const start = () => new Function(...Object.keys(names), `return ${recipe}`)(...Object.values(names));
-  const workers = [start(), start(), leasedWorker(ReportingWorker, "limited", (job, lease) => save(job.data, lease), {
-    connection, client, resource: () => "limited", lease: { maxHoldMs: 2000 },
-  })];
+  const client = new Client(), names = { leasedWorker, Worker: ReportingWorker, connection, client, nameSegment, save };
+  const start = () => evaluate(`return ${recipe(/```js\n(leasedWorker.*?)```/s)}`, names);
+  const other = (queue, options) => leasedWorker(ReportingWorker, queue, (job, lease) => save(job.data, lease), {
+    connection, client, resource: () => queue, ...options,
+  });
+  const workers = [
+    start(), start(),
+    other("limited", { lease: { maxHoldMs: 2000 } }),
+    other("fragile", { maxStalledCount: 1, stalledInterval: 1000 }),
+    other("patient", { resource: () => "exports/1", lease: { waitMs: 3_600_000 }, concurrency: 2 }),
+  ];
   process.on("SIGTERM", () => Promise.all(workers.map((each) => each.close())));
 }
 
+async function nestWorker() {
+  const [bull, { Inject, Module }, { NestFactory }, { transform }] = await Promise.all(
+    ["@nestjs/bullmq", "@nestjs/common", "@nestjs/core", "esbuild"].map((name) => import(name)),
+  );
+  const { code } = await transform(recipe(/```ts\n(const options.*?)```/s), {
+    loader: "ts", format: "cjs", tsconfigRaw: { compilerOptions: { experimentalDecorators: true } },
+  });
+  const module = {}, notifyOperator = (job) => report("alerted", job.data);
+  evaluate(code, { module, ...bull, Inject, Client, leasedProcessor, nameSegment, save, notifyOperator });
+  bull.BullModule.workerClass = ReportingWorker;
+  class Application {}
+  Module({
+    imports: [bull.BullModule.forRoot({ connection }), bull.BullModule.registerQueue({ name: "exports" })],
+    providers: [module.exports.ExportProcessor, { provide: Client, useValue: new Client() }],
+  })(Application);
+  (await NestFactory.createApplicationContext(Application, { logger: ["error"] })).enableShutdownHooks();
+}
+
 async function trigger() {
-  const exports = new Queue("exports", { connection }), limited = new Queue("limited", { connection });
+  const [exports, limited, fragile, patient] = ["exports", "limited", "fragile", "patient"].map((name) => new Queue(name, { connection }));
+  const yearly = { pattern: "0 0 1 1 *", immediately: true };
+  const kinds = {
+    export: (data) => exports.add("job", data),
+    again: (data) => exports.add("job", data),
+    change: (data) => exports.add("job", data, { deduplication: { id: "change", keepLastIfActive: true } }),
+    separate: (data) => exports.add("job", { ...data, id: data.job }),
+    payload: (data) => exports.add("job", { ...data, id: 1 }),
+    limited: (data) => limited.add("job", data, { attempts: 2 }),
+    fragile: (data) => fragile.add("job", data),
+    patient: (data) => patient.add("job", data),
+    "each-second": (data) => exports.upsertJobScheduler(data.job, { every: 1000 }, { data }),
+    "rare-tick": (data) => exports.upsertJobScheduler(data.job, yearly, { data }),
+    "fragile-tick": (data) => fragile.upsertJobScheduler(data.job, yearly, { data }),
+  };
   for await (const kind of createInterface({ input: stdin })) {
     const data = { id: "1", job: kind === "change" ? kind : randomUUID() };
-    if (kind === "limited") await limited.add("job", data, { attempts: 2 });
-    else await exports.add("job", data, kind === "change" ? { deduplication: { id: kind, keepLastIfActive: true } } : {});
+    await kinds[kind](data);
     console.log("sent", data.job);
   }
 }
 
-await { worker, trigger }[argv[2]]();
+await { worker: env.NEST ? nestWorker : worker, trigger }[argv[2]]();

@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { env } from "node:process";
 import test from "node:test";
-import { Queue, WaitingChildrenError, Worker } from "bullmq";
-import { leasedWorker } from "highwater";
+import { DelayedError, Job, Queue, WaitingChildrenError, Worker } from "bullmq";
+import { leasedProcessor, leasedWorker } from "highwater";
 import { TestClient } from "highwater/testing";
 
 const [host, port] = env.BROKER.split(":"), connection = { host, port: Number(port) };
@@ -42,4 +42,54 @@ test("a parent waits for children that need its resource", async (t) => {
   worker.on("failed", (job, error) => reject(error));
   await queue.add("parent", {});
   assert.deepEqual(await promise, [1, 2]);
+});
+
+test("a job that ends promotes the oldest one that was delayed behind it", async (t) => {
+  const gate = Promise.withResolvers(), done = Promise.withResolvers(), order = [];
+  const { moveToDelayed } = Job.prototype;
+  const moves = t.mock.method(Job.prototype, "moveToDelayed", async function (due, token) {
+    await moveToDelayed.call(this, due + 3_600_000, token); // so only a promotion brings it back
+    if (moves.mock.callCount() === 3) gate.resolve();
+  });
+  t.mock.timers.enable({ apis: ["Date"], now: Date.now() }); // however slow the test, no job becomes due
+  const { queue } = start(t, "burst", async (job) => {
+    await gate.promise;
+    if (order.push(job.name) === 4) done.resolve();
+  });
+  await queue.addBulk([..."abcd"].map((name) => ({ name, data: {} })));
+  await done.promise;
+  assert.deepEqual(order, [..."abcd"]);
+});
+
+test("a tick is skipped only for a later one that will do the same", async () => {
+  const client = new TestClient();
+  const processor = leasedProcessor(assert.fail, { client, resource: (job) => job.resource, maxStalledCount: 10 });
+  const isSkipped = (fields) => processor({
+    repeatJobKey: "report", resource: "a", timestamp: 1, data: {}, progress: 0,
+    attemptsStarted: 2, attemptsMade: 0, stalledCounter: 0, async moveToDelayed() {}, async promote() {}, ...fields,
+  }).then(() => true, (error) => void assert.equal(error.name, new DelayedError().name));
+  for (const resource of "ab") client.takeOver(resource);
+  assert.ok(!await isSkipped({}));
+  assert.ok(!await isSkipped({ timestamp: 2, attemptsStarted: 1 }));
+  assert.ok(await isSkipped({}));
+  for (const fields of [
+    { timestamp: 2 }, { resource: "b" }, { repeatJobKey: "other" }, { repeatJobKey: undefined },
+    { data: { step: 2 } }, { progress: 50 }, { attemptsMade: 1 }, { stalledCounter: 1 },
+  ]) {
+    assert.ok(!await isSkipped(fields), JSON.stringify(fields));
+  }
+});
+
+test("a worker that cannot run its jobs is refused when it is defined", () => {
+  const options = { connection, client: new TestClient(), resource: () => "a" };
+  const refuses = (message, work, more) => {
+    assert.throws(() => leasedWorker(Worker, "refused", work, { ...options, ...more }), { name: "BadRequest", message });
+  };
+  refuses(/sandboxed/, "/app/processor.js");
+  refuses(/sandboxed/, new URL(import.meta.url));
+  refuses(/maxStartedAttempts/, assert.fail, { maxStartedAttempts: 5 });
+  refuses(/resource must be a function/, assert.fail, { resource: "a" });
+  refuses(/client must be/, assert.fail, { client: undefined });
+  refuses(/unknown option wait;/, assert.fail, { lease: { wait: 1 } });
+  assert.throws(() => leasedProcessor(assert.fail, options), /maxStalledCount/);
 });
