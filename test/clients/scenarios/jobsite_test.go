@@ -34,8 +34,10 @@ type jobSystem interface {
 //	GET $JUDGE/EVENT?job=ID&resource=NAME&token=N&pid=N
 //
 // The event "run" is the job's work, and blocks until the test responds. After "ok", the job returns. After "hang", it
-// waits for the loss of its lease, and then fails with an error of its own. The other events are the outcomes of a
-// delivery: "succeeded", "failed", and "postponed", which leaves the job to a later delivery or to another host.
+// waits for the loss of its lease, and then fails with an error of its own. A queue's job also knows "fail", which raises
+// LeaseHeld, and "misuse", which ends or aborts a fenced transaction from inside. Celery's knows "retry", and BullMQ's
+// "block", which blocks the event loop for 16 s. The other events are the outcomes of a delivery: "succeeded", "failed",
+// and "postponed", which leaves the job to a later delivery or to another host.
 type site struct {
 	jobSystem
 	t       *testing.T

@@ -81,9 +81,14 @@ func (c *crontab) abandon() {}
 //
 //	export, again  the manual's job on exports/1
 //	change         the manual's job that coalesces
+//	separate       the manual's job, on a resource of its own
+//	payload        a job on exports/1, which a number in its payload names
+//	patient        a job that waits for exports/1 in the cluster's queue
 //	limited        a job that has a max_hold of 2 s, and two tries
+//	fragile        a job that has one attempt, and is given up at the second loss of its lease
 //
-// Celery's also reads begin, commit and rollback, for a transaction of Django, and immediate, for apply_async.
+// Celery's also reads begin, commit and rollback, for a transaction of Django. Each program has further kinds for the
+// features of its own queue.
 type queue struct {
 	site    *site
 	env     []string

@@ -2,6 +2,7 @@ package scenarios
 
 import (
 	"maps"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -27,12 +28,40 @@ var anyQueue = jobScenarios{
 	"a worker that stalls alone": workerStallsAlone,
 	"a job that hangs":           jobHangs,
 	"a burst of changes":         burstOfChanges,
+
+	"a job's own error":                 func(s *site) { jobFailsOnce(s, "fail") },
+	"a job that misuses a transaction":  jobMisusesATransaction,
+	"a job that always loses its lease": func(s *site) { jobLosesEveryLease(s, "fragile") },
+	"a backlog in an outage":            backlogInAnOutage,
+	"a resource from a payload":         func(s *site) { jobMeetsAHolder(s, "payload") },
+	"jobs that wait":                    jobsWaitInOrder,
 }
 
 var anyCelery = jobScenarios{
-	"a killed process":            killedProcess,
-	"a job that kills its worker": jobKillsItsWorker,
-	"a transaction of Django":     djangoTransaction,
+	"a killed process":             killedProcess,
+	"a job that kills its worker":  jobKillsItsWorker,
+	"a transaction of Django":      func(s *site) { djangoTransaction(s, "export") },
+	"a signature in a transaction": func(s *site) { djangoTransaction(s, "signature") },
+	"hidden arguments":             hiddenArguments,
+	"a chunk":                      chunkMeetsAHolder,
+}
+
+// celeryOnRedis needs Redis's visibility timeout, or does not depend on the broker.
+var celeryOnRedis = jobScenarios{
+	"a job that outlasts its delivery":    func(s *site) { jobOutlastsItsDelivery(s, "ok", "succeeded", 1) },
+	"a long job that fails":               func(s *site) { jobOutlastsItsDelivery(s, "fail", "failed", 1) },
+	"a long job that retries":             func(s *site) { jobOutlastsItsDelivery(s, "retry", "succeeded", 2) },
+	"a hard time limit in an outage":      func(s *site) { timeLimitInAnOutage(s, "hard-limit") },
+	"a soft time limit in an outage":      func(s *site) { timeLimitInAnOutage(s, "soft-limit") },
+	"a worker's time limit in an outage":  func(s *site) { timeLimitInAnOutage(s, "export", "WORKER_FLAGS=--time-limit 8") },
+	"a task without a lease in an outage": plainTaskInAnOutage,
+}
+
+var anyBullMQ = jobScenarios{
+	"a job that blocks the event loop":   jobBlocksTheEventLoop,
+	"a tick that always loses its lease": func(s *site) { jobLosesEveryLease(s, "fragile-tick") },
+	"a rare tick":                        func(s *site) { jobMeetsAHolder(s, "rare-tick") },
+	"ticks that outpace their job":       ticksOutpaceTheirJob,
 }
 
 func judgeJobs(t *testing.T, start func(*site) jobSystem, more ...jobScenarios) {
@@ -40,7 +69,11 @@ func judgeJobs(t *testing.T, start func(*site) jobSystem, more ...jobScenarios) 
 	for _, scenarios := range more {
 		maps.Copy(all, scenarios)
 	}
-	for name, scenario := range testkit.Cases(t, all, "a second click") {
+	judgeOnly(t, start, testkit.Cases(t, all, "a second click"))
+}
+
+func judgeOnly(t *testing.T, start func(*site) jobSystem, scenarios jobScenarios) {
+	for name, scenario := range scenarios {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			scenario(newSite(t, start))
@@ -53,14 +86,25 @@ func TestLockOnceLosesNoJob(t *testing.T) {
 	judgeJobs(t, startCrontab)
 }
 
+func TestTheManualsRunKeepsItsNameOnALateHost(t *testing.T) {
+	t.Parallel()
+	line := testkit.BlockWith(t, "docs/develop/lock.md", "crontab", "cron/sync")
+	name := func(now string) string {
+		return run(t, nil, "sh", "-c", "date() { echo "+now+"; }; echo "+strings.Split(line, `"`)[1])
+	}
+	if onTime, late, next := name("9000"), name("9899"), name("9900"); late != onTime || next == onTime {
+		t.Errorf("a run is named %q, %q on a late host, and %q next time, want only the last to differ", onTime, late, next)
+	}
+}
+
 func TestBullMQLosesNoJob(t *testing.T) {
 	t.Parallel()
-	judgeJobs(t, startBullMQ, anyQueue)
+	judgeJobs(t, startBullMQ, anyQueue, anyBullMQ)
 }
 
 func TestCeleryOnRedisLosesNoJob(t *testing.T) {
 	t.Parallel()
-	judgeJobs(t, startCeleryOnRedis, anyQueue, anyCelery, jobScenarios{"a job that outlasts its delivery": jobOutlastsItsDelivery})
+	judgeJobs(t, startCeleryOnRedis, anyQueue, anyCelery, celeryOnRedis)
 }
 
 func secondClick(s *site) {
@@ -197,56 +241,4 @@ func burstOfChanges(s *site) {
 	if runs := s.count("run", ""); runs > 10 {
 		s.t.Errorf("100 changes caused %d runs, want at most 10", runs)
 	}
-}
-
-func killedProcess(s *site) {
-	s.startWorker()
-	job := s.trigger("export")
-	must(s.t, syscall.Kill(s.awaitRun(job).pid, syscall.SIGKILL))
-	s.complete(job)
-	s.ran(job, 2)
-}
-
-func jobKillsItsWorker(s *site) {
-	s.startWorker()
-	job := s.trigger("limited")
-	for range 2 {
-		must(s.t, syscall.Kill(s.awaitRun(job).pid, syscall.SIGKILL))
-	}
-	s.await("failed", job, 1)
-	s.ran(job, 2)
-}
-
-func djangoTransaction(s *site) {
-	s.startWorker()
-	s.trigger("begin")
-	rolledBack := s.trigger("export")
-	s.trigger("rollback")
-	s.trigger("begin")
-	committed := s.trigger("export")
-	s.complete(s.trigger("immediate")) // it would follow the others in the queue
-	s.ran("", 1)
-	s.trigger("commit")
-	s.complete(committed)
-	s.ran(rolledBack, 0)
-}
-
-func jobOutlastsItsDelivery(s *site) {
-	s.startWorker()
-	job := s.trigger("export")
-	running := s.awaitRun(job)
-	broker, ctx := s.jobSystem.(*queue).broker, s.t.Context()
-	for _, tag := range broker.ZRange(ctx, "unacked_index", 0, -1).Val() {
-		must(s.t, broker.ZIncrBy(ctx, "unacked_index", -3600, tag).Err())
-	}
-	must(s.t, broker.Del(ctx, "unacked_mutex").Err())
-	s.startWorker()
-	s.awaitTurnedAway(job)
-	s.cluster.outlast(ttl) // so that the record, which lasts ten times as long as the job, covers the delay
-	running.respond <- "ok"
-	s.complete(job)
-	testkit.Until(s.t, "the other delivery to end", func() bool {
-		return broker.Exists(ctx, "unacked", "celery").Val() == 0 || len(s.runs) > 0
-	})
-	s.ran(job, 1)
 }

@@ -7,9 +7,11 @@ import { Client, leasedWorker } from "highwater";
 
 const [host, port] = argv[2].split(":"), options = { connection: { host, port: Number(port) }, concurrency: 2 };
 const client = new Client(), plain = new Queue("plain", options), leased = new Queue("leased", options);
+const waiting = new Queue("waiting", options), leasing = { ...options, client, resource: (job) => `jobs/${job.data.name}` };
 const workers = [
   new Worker("plain", async () => {}, options),
-  leasedWorker(Worker, "leased", () => {}, { ...options, client, resource: (job) => `jobs/${job.data.name}` }),
+  leasedWorker(Worker, "leased", () => {}, leasing),
+  leasedWorker(Worker, "waiting", () => {}, { ...leasing, lease: { waitMs: 1000 } }),
 ];
 
 let left, burst;
@@ -19,8 +21,8 @@ for (const worker of workers) {
 for await (const line of createInterface({ input: stdin })) {
   const [kind, jobs] = line.split(" ");
   [left, burst] = [Number(jobs), Promise.withResolvers()];
-  for (let i = 0; i < jobs; i++) await (kind === "plain" ? plain : leased).add("job", { name: kind === "shared" ? 0 : i });
+  for (let i = 0; i < jobs; i++) await ({ plain, waiting }[kind] ?? leased).add("job", { name: kind === "separate" ? i : 0 });
   await burst.promise;
   console.log("done");
 }
-await Promise.all([...workers, plain, leased, client].map((each) => each.close()));
+await Promise.all([...workers, plain, leased, waiting, client].map((each) => each.close()));

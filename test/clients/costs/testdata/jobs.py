@@ -1,6 +1,7 @@
 """Runs bursts of Celery jobs on the Redis server of its argument.
 
 The line "plain N" sends N ordinary jobs, "separate N" gives each a lease of its own, and "shared N" has all take one.
+With "waiting N", they wait for that one.
 """
 
 import subprocess
@@ -25,6 +26,11 @@ def leased(name):
     pass
 
 
+@app.task(base=LeasedTask, resource="jobs/{name}", hold_options={"wait": 1})
+def waiting(name):
+    pass
+
+
 @signals.task_success.connect
 def report(**_):
     redis.rpush("done", "")
@@ -37,7 +43,7 @@ else:
         try:
             for kind, jobs in map(str.split, sys.stdin):
                 for i in range(int(jobs)):
-                    (plain if kind == "plain" else leased).delay(0 if kind == "shared" else i)
+                    {"plain": plain, "waiting": waiting}.get(kind, leased).delay(i if kind == "separate" else 0)
                 if all(redis.blpop("done", 180) for _ in range(int(jobs))):
                     print("done", flush=True)
                 else:
