@@ -64,3 +64,13 @@ type MaintenanceRecord struct {
 	At     time.Time `json:"at"`
 	Reason string    `json:"reason"`
 }
+
+// UninstallScript selects what the script from a SQL guard's PlanUninstall removes: a table's guard, the cooperative
+// guard, or both. The script keeps the marks. It needs a guard in the database, and skips what that does not list.
+type UninstallScript struct {
+	// Table is the name under which the table was installed. The table itself may be gone.
+	Table       string
+	Cooperative bool
+	// NoTransaction returns SQL for a migration tool's own transaction or connection.
+	NoTransaction bool
+}

@@ -4,10 +4,13 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
+
+	driver "modernc.org/sqlite"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/internal/finding"
@@ -76,18 +79,30 @@ func (o *InstallOptions) check() error {
 // timeZoneModifier matches date modifiers that SQLite accepts in an index until a row has a date.
 var timeZoneModifier = regexp.MustCompile(`(?i)'\s*(localtime|utc)\s*'`)
 
-// plan returns the SQL that guards a table. It runs after schemaPlan.
-func (g guarded) plan() string {
-	var b strings.Builder
-	table := quote(g.name)
-	// An index accepts only a deterministic expression over existing columns of one row. Some functions report that
-	// they are not deterministic only when called, hence the INSERT.
-	fmt.Fprintf(&b, `CREATE TEMP TABLE fence_check AS SELECT * FROM %s LIMIT 0;
+// resourceCheck returns SQL that fails unless the expression is valid. An index accepts only a deterministic expression
+// over existing columns of one row. Some functions report that they are not deterministic only when called, hence the INSERT.
+func (g guarded) resourceCheck() string {
+	return fmt.Sprintf(`CREATE TEMP TABLE fence_check AS SELECT * FROM %s LIMIT 0;
 CREATE INDEX temp.fence_check_resource ON fence_check ((CAST((%s
 ) AS TEXT)));
 INSERT INTO temp.fence_check DEFAULT VALUES;
 DROP TABLE temp.fence_check;
-`, table, g.resource)
+`, quote(g.name), g.resource)
+}
+
+// checkResource names the option if SQLite rejects the expression, and not if it fails for another reason.
+func (g guarded) checkResource(ctx context.Context, tx *sql.Tx) error {
+	const sqliteError = 1 // SQLITE_ERROR
+	_, err := tx.ExecContext(ctx, g.resourceCheck())
+	if e, ok := errors.AsType[*driver.Error](err); ok && e.Code()&0xff == sqliteError {
+		return lease.BadRequest("resource", "must be a deterministic expression over the row: %v", err)
+	}
+	return err
+}
+
+// plan returns the SQL that guards a table. It runs after schemaPlan.
+func (g guarded) plan() string {
+	var b strings.Builder
 	key, _ := json.Marshal(g.key)
 	fmt.Fprintf(&b, "INSERT OR REPLACE INTO fence_protected (name, resource, key) VALUES (%s, %s, %s);\n",
 		literal(g.name), literal(g.resource), literal(string(key)))
@@ -114,17 +129,20 @@ func Plan(o InstallOptions) (string, error) {
 	}
 	g := o.guarded()
 	script := refuseIfAny("PRAGMA encoding is UTF-8", "SELECT 1 FROM pragma_encoding WHERE encoding <> 'UTF-8'")
-	shared := lostPlan() + schemaPlan(g.Exemptions)
+	shared := lostPlan() + schemaPlan(g.Exemptions) + refuseIfAny(stillListed, droppedEarlierSQL)
 	if o.Cooperative {
 		script += shared + cooperativePlan
 	} else {
-		script += g.requirements() + shared + refusals(g.name, o.Keep) + g.store(g.name) + g.plan()
+		script += g.requirements() + shared + refusals(g.name, o.Keep) + g.store(g.name) + g.resourceCheck() + g.plan()
 	}
-	script += watchPlan
-	if o.NoTransaction {
-		return script, nil
+	return inTransaction(script+watchPlan, !o.NoTransaction), nil
+}
+
+func inTransaction(script string, wanted bool) string {
+	if !wanted {
+		return script
 	}
-	return "BEGIN IMMEDIATE;\n" + script + "COMMIT;\n", nil
+	return "BEGIN IMMEDIATE;\n" + script + "COMMIT;\n"
 }
 
 // requirements returns SQL that fails if the table cannot be guarded.
@@ -175,6 +193,9 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 			return err
 		}
 		if err := g.checkColumns(ctx, tx); err != nil {
+			return err
+		}
+		if err := g.checkResource(ctx, tx); err != nil {
 			return err
 		}
 		if err := installSchema(ctx, tx, g.Exemptions); err != nil {
@@ -228,7 +249,13 @@ func installSchema(ctx context.Context, tx *sql.Tx, e Exemptions) error {
 			return err
 		}
 	}
-	_, err := tx.ExecContext(ctx, schemaPlan(e))
+	if _, err := tx.ExecContext(ctx, schemaPlan(e)); err != nil {
+		return err
+	}
+	dropped, err := sqlrows.Texts(ctx, tx, droppedEarlierSQL)
+	if len(dropped) > 0 {
+		return sqlguard.StillListed(dropped)
+	}
 	return err
 }
 

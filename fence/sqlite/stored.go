@@ -14,14 +14,15 @@ func stored(ctx context.Context, tx *sql.Tx, table string) (s sqlguard.Stored, e
 		return s, err
 	}
 	var name string
-	err = tx.QueryRowContext(ctx, `SELECT name, resource, iif(EXISTS (`+reportingSQL(table)+`), 'report', 'enforce')
-		FROM fence_protected AS p WHERE name = ?1 OR EXISTS (SELECT 1 FROM sqlite_schema AS s
-			WHERE s.type = 'trigger' AND s.tbl_name = ?1 COLLATE NOCASE AND s.name COLLATE NOCASE IN (
-				'fence_' || p.name || '_insert', 'fence_' || p.name || '_update', 'fence_' || p.name || '_delete'))
-		ORDER BY name = ?1 DESC LIMIT 1`, table).Scan(&name, &s.Resource, &s.Mode)
+	err = tx.QueryRowContext(ctx, `SELECT name, resource FROM fence_protected AS p
+		WHERE name = ?1 OR EXISTS (`+triggersOfEntry+` AND s.tbl_name = ?1 COLLATE NOCASE)
+		ORDER BY name = ?1 DESC LIMIT 1`, table).Scan(&name, &s.Resource)
 	if err == sql.ErrNoRows {
 		return s, nil
 	} else if err != nil {
+		return s, err
+	}
+	if s.Mode, err = modeOf(ctx, tx, name); err != nil {
 		return s, err
 	}
 	e, err := loadExemptions(ctx, tx, name)
@@ -29,8 +30,29 @@ func stored(ctx context.Context, tx *sql.Tx, table string) (s sqlguard.Stored, e
 	return s, err
 }
 
-// reportingSQL has a row if a table is in report mode.
-func reportingSQL(table string) string {
+// modeOf returns the mode of an entry of fence_protected.
+func modeOf(ctx context.Context, tx *sql.Tx, name string) (mode fence.Mode, err error) {
+	recorded, err := hasTable(ctx, tx, "fence_watched") // not before v0.17.0
+	if err != nil {
+		return mode, err
+	}
+	err = tx.QueryRowContext(ctx, "SELECT iif(EXISTS ("+reportingSQL(name, recorded)+"), 'report', 'enforce')").Scan(&mode)
+	return mode, err
+}
+
+// reportingSQL has a row if an entry of fence_protected is in report mode. Its triggers tell, or else the record of
+// watch.sql, if there is one.
+func reportingSQL(name string, recorded bool) string {
+	otherwise := "0"
+	if recorded {
+		otherwise = "NOT " + enforces
+	}
+	return "SELECT 1 FROM fence_protected AS p WHERE name = " + literal(name) + " AND coalesce((SELECT max(instr(sql, " +
+		literal(countPrefix) + ")) FROM sqlite_master WHERE name IN (" + triggersOfEntry + ")), " + otherwise + ")"
+}
+
+// renamedReportingSQL has a row if a table is in report mode under an earlier name.
+func renamedReportingSQL(table string) string {
 	return "SELECT 1 FROM sqlite_master WHERE type = 'trigger' AND tbl_name = " + literal(table) +
 		" COLLATE NOCASE AND instr(sql, " + literal(countPrefix) + ")"
 }
@@ -41,7 +63,7 @@ func refusals(table string, keep fence.Keep) (script string) {
 		return "SELECT 1 FROM fence_exemptions WHERE name = " + literal(table) + " AND kind = " + literal(kind)
 	}
 	for _, r := range sqlguard.Refusals(keep, map[fence.Keep]string{
-		fence.KeepMode:        reportingSQL(table),
+		fence.KeepMode:        reportingSQL(table, true) + " UNION ALL " + renamedReportingSQL(table),
 		fence.KeepOperations:  exempts("operation"),
 		fence.KeepColumns:     exempts("column"),
 		fence.KeepAllowInsert: exempts("insert"),

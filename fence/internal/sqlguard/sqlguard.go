@@ -32,6 +32,17 @@ func CheckOptions(o *fence.TableOptions) error {
 		checkOperations(o), o.Mode.Check())
 }
 
+// CheckUninstall validates the options of a printed uninstallation.
+func CheckUninstall(o fence.UninstallScript) error {
+	switch {
+	case o.Table != "":
+		return checkTexts("table", o.Table)
+	case o.Cooperative:
+		return nil
+	}
+	return lease.BadRequest("table", "is required, unless you give --cooperative")
+}
+
 func checkTexts(field string, texts ...string) error {
 	if slices.Contains(texts, "") {
 		return lease.BadRequest(field, "must not contain an empty name")

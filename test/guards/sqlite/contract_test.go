@@ -97,6 +97,7 @@ func (d *database) contract() contract.Database {
 			"drop table fence_high_water", dropAll, dropAll + "drop view fence_installed", // as in an earlier release
 			dropAll + "drop table invoices; create table invoices (id text primary key, amount int)",
 		},
+		LoseUpdateTrigger: "drop trigger fence_%s_update; drop trigger fence_%[1]s_updated",
 		Effects: map[string][]string{
 			"insert into jobs (id) values (1) on conflict do update set state = 1": {"insert", "update"},
 			"insert into jobs (id) values (2) on conflict do update set state = 1": {"insert"},

@@ -16,7 +16,7 @@ import (
 func TestTamperingIsFoundAndRepaired(t *testing.T) {
 	d := guarded(t, "delete")
 	names := strings.Fields(d.text("select group_concat(name, ' ') from sqlite_schema where type = 'trigger' " +
-		"and sql not like '%fence_watched%'")) // which earlier releases' guards lack
+		"and sql not like '%fence_watched%' and sql not like '%fence_expected%'")) // which earlier releases' guards lack
 	if len(names) != 10+2*5 {
 		t.Errorf("%d triggers: %v", len(names), names)
 	}
@@ -40,7 +40,7 @@ func TestTamperingIsFoundAndRepaired(t *testing.T) {
 	for _, c := range []struct{ name, sql, subject, text, undo string }{
 		{"another body", "drop trigger fence_insert_claim; create trigger fence_insert_claim before insert on fence_claim begin select 1; end", "fence_insert_claim", "was modified", ""},
 		{"another case", "drop trigger fence_lines_delete; create trigger FENCE_lines_delete before delete on lines begin select 1; end", "fence_lines_delete", "was modified", ""},
-		{"renamed", "alter table lines rename to rows", "lines", "dropped or renamed", "alter table rows rename to lines"},
+		{"renamed", "alter table lines rename to rows", "lines", "no such table", "alter table rows rename to lines"},
 		{"swapped", "alter table lines rename to old; create table lines as select * from old", "fence_lines_insert", "was modified", "drop table lines; alter table old rename to lines"},
 		{"made anew", "create table new as select * from plain; drop table lines; alter table new rename to lines", "fence_lines_updated", "is missing",
 			"drop table lines; create table lines (invoice text not null, n int not null, v int, primary key (invoice, n)) without rowid"},
@@ -110,7 +110,7 @@ func TestAlteredTableStaysGuarded(t *testing.T) {
 	// A renamed table stays guarded, and is reinstalled under its new name.
 	d.ok("alter table t rename to u")
 	d.fails("update u set v = 1", "TF002")
-	d.broken("t", "dropped or renamed")
+	d.broken("t", "no such table")
 	d.install(sqlite.InstallOptions{Table: "u", Resource: "holder"})
 	d.sound()
 }
@@ -197,8 +197,11 @@ func TestUninstallFollowsCaseAndRenames(t *testing.T) {
 	d.broken("guard", "no table is guarded")
 	d.install(guards[0])
 	d.ok("alter table invoices rename to bills")
-	wantText(t, "uninstall", sqlite.Uninstall(ctx, d.db, "invoices", true), "still used by bills")
-	d.ok("alter table bills rename to invoices")
+	if err := sqlite.Uninstall(ctx, d.db, "invoices", false); err != nil { // the name that the installation took
+		t.Error(err)
+	}
+	d.ok("update bills set amount = 0; alter table bills rename to invoices")
+	d.install(guards[0])
 	for _, dropMarks := range []bool{false, true} {
 		if err := sqlite.Uninstall(ctx, d.db, "invoices", dropMarks); err != nil {
 			t.Error(err)

@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/fence/sqlite"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
+	"github.com/highwater/highwater/test/guards/internal/contract"
 	"github.com/highwater/highwater/test/guards/internal/guardtest"
 )
 
@@ -18,6 +19,37 @@ const rebuild = `create table new__invoices (id text primary key, amount int, cu
 	insert into new__invoices select *, 0 from invoices; drop table invoices; alter table new__invoices rename to invoices`
 
 const lostTriggers = "TF005 fence refused: a guarded table has lost its triggers"
+
+func TestLostGuards(t *testing.T) {
+	t.Parallel()
+	contract.RunLostGuards(t, func(t *testing.T) contract.Database { return empty(t, "wal").contract() })
+}
+
+func TestCheckForLostTriggersIgnoresOtherPrefixes(t *testing.T) {
+	t.Parallel()
+	testkit.Requires(t, "sqlite3")
+	d := guarded(t, "wal")
+	steps := func(resource string) (n int) {
+		claim := "insert into fence_claim (resource, token) values ('" + resource + "', 41);\n"
+		out, err := cli(t, d.file, "pragma foreign_keys = on; begin; "+claim+".stats vmstep\n"+claim)
+		testkit.Must(t, err)
+		_, err = fmt.Sscanf(out, "VM-steps: %d", &n)
+		testkit.Must(t, err)
+		return n
+	}
+	add := func(from, to int) {
+		for i := from; i < to; i++ {
+			table := fmt.Sprint("t", i)
+			d.ok("create table " + table + " (id); " + migration(t, sqlite.InstallOptions{Table: table, Resource: "'" + table + "/' || id"}))
+		}
+	}
+	add(10, 11)
+	own, unknown := steps("t10/1"), steps("unknown")
+	add(11, 40)
+	if a, b := steps("t39/1"), steps("unknown"); a > own || b > unknown {
+		t.Errorf("with more tables, claims took %d and %d steps, want %d and %d", a, b, own, unknown)
+	}
+}
 
 func TestRebuiltTableFailsClaimsUntilItIsReinstalled(t *testing.T) {
 	t.Parallel()
@@ -44,7 +76,7 @@ func TestAnotherObjectInTheRowOfALostTriggerHidesNothing(t *testing.T) {
 	for i := range 10 {
 		d.ok(fmt.Sprintf("create trigger own%d after update on invoices begin select 1; end", i))
 	}
-	if got := d.text("select s.tbl_name from fence_watched w join sqlite_master s on s.rowid = at where w.name = 'invoices'"); got != "invoices" {
+	if got := d.text("select s.tbl_name from fence_expected join sqlite_master s on s.rowid = at where object = 'fence_invoices_delete'"); got != "invoices" {
 		t.Fatalf("the remembered row belongs to %q, want it reused for invoices", got)
 	}
 	d.fails(set("41"), lostTriggers)
@@ -53,7 +85,10 @@ func TestAnotherObjectInTheRowOfALostTriggerHidesNothing(t *testing.T) {
 func TestClaimsIgnoreATableThatNeedsNoTriggers(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*database){
-		"dropped": func(d *database) { d.ok("drop table invoices") },
+		"dropped in report mode": func(d *database) {
+			d.install(sqlite.InstallOptions{Table: "invoices", Resource: guards[0].Resource, Mode: fence.Report})
+			d.ok("drop table invoices")
+		},
 		"renamed": func(d *database) { d.ok("alter table invoices rename to bills") },
 		"uninstalled": func(d *database) {
 			testkit.Must(d.t, sqlite.Uninstall(d.t.Context(), d.db, "invoices", false))

@@ -27,6 +27,7 @@ type kind struct {
 	// These may be nil.
 	notInstalled error // the package's ErrNotInstalled
 	plan         func(InstallOptions) (string, error)
+	planRemoval  func(fence.UninstallScript) (string, error)
 	checkOptions func(InstallOptions) error
 }
 

@@ -42,6 +42,7 @@ var sqliteKind = kind{
 		}
 		return sqlite.Plan(sqliteOptions(o))
 	},
+	planRemoval:  sqlite.PlanUninstall,
 	checkOptions: checkSQLiteOptions,
 }
 

@@ -9,9 +9,22 @@ import (
 
 // UninstallOptions are the flags of fence uninstall.
 type UninstallOptions struct {
-	Table       string `placeholder:"T" help:"Table to stop guarding."`
+	Table       string `placeholder:"T" help:"Table to stop guarding, named as it was installed. It may be gone."`
 	Cooperative bool   `help:"Remove the database's cooperative guard."`
 	DropMarks   bool   `help:"Also drop the marks. A reinstalled guard then accepts old tokens."`
+
+	NoTransaction bool `env:"-" help:"With --print: omit BEGIN and COMMIT, for a migration tool's transaction."`
+}
+
+// PlanUninstall returns the script that removes the guard. It does not connect.
+func (t Target) PlanUninstall(o UninstallOptions) (string, error) {
+	switch {
+	case t.kind.planRemoval == nil:
+		return "", t.unsupported("uninstall --print")
+	case o.DropMarks: // a migration runs in every environment, and may be reversed by mistake
+		return "", lease.BadRequest("drop-marks", "cannot be combined with --print")
+	}
+	return t.kind.planRemoval(fence.UninstallScript{Table: o.Table, Cooperative: o.Cooperative, NoTransaction: o.NoTransaction})
 }
 
 // Uninstall removes the guard. It returns a finding for each privilege that a role has lost.
@@ -19,6 +32,8 @@ func (t Target) Uninstall(ctx context.Context, o UninstallOptions) ([]fence.Find
 	switch {
 	case !supports[uninstaller](t):
 		return nil, t.unsupported("uninstall")
+	case o.NoTransaction:
+		return nil, lease.BadRequest("no-transaction", "requires --print")
 	case t.kind.tables && o == UninstallOptions{}:
 		return nil, lease.BadRequest("table", "is required, unless you give --cooperative or --drop-marks")
 	case !t.kind.tables && o.Table != "":

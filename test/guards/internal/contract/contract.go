@@ -79,6 +79,8 @@ type Database struct {
 	PruneHasWaited string
 	// LoseMarks are scripts that drop the marks, as a careless migration would.
 	LoseMarks []string
+	// LoseUpdateTrigger is a format that removes the check of updates from the table that it takes.
+	LoseUpdateTrigger string
 	// CountsPerUpdate is how much report mode counts for an UPDATE of one row.
 	CountsPerUpdate int64
 	Shop            Shop
