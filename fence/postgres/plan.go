@@ -41,13 +41,18 @@ func Plan(options InstallOptions) (string, error) {
 	if options.NoTransaction {
 		return oneStatement + options.installSQL(), nil
 	}
-	const begin = "BEGIN ISOLATION LEVEL READ COMMITTED;\n"
-	sql := "SET client_encoding = 'UTF8';\n" + begin + options.installSQL() + "COMMIT;\n"
+	sql := setEncoding + begin + options.installSQL() + "COMMIT;\n"
 	if options.Cooperative {
 		return sql, nil
 	}
 	return sql + "\n" + begin + options.recheckSQL() + "COMMIT;\n", nil
 }
+
+// These start a script that has its own transaction.
+const (
+	setEncoding = "SET client_encoding = 'UTF8';\n"
+	begin       = "BEGIN ISOLATION LEVEL READ COMMITTED;\n"
+)
 
 // oneStatement keeps Atlas from splitting the script, because the delimiter never occurs. Atlas replays migrations on
 // its dev database without a transaction, but the statements of one query share an implicit one.
@@ -91,8 +96,19 @@ func (o InstallOptions) upgradeSQL() string {
 }
 
 // withSchema creates or upgrades the schema, and then runs statement, which may lock the table whose OID is the value of
-// the expression table. It restores the settings that it changes, for the later steps of a migration.
+// the expression table.
 func (o InstallOptions) withSchema(table, statement string) string {
+	timeout := lockTimeout(o.LockTimeout)
+	return keepingSettings("SET LOCAL " + timeout + setTable(table) +
+		trust("", true) + o.refusalSQL() + script("upgrade_locks") + dropEvents + schemaSQL() +
+		"ALTER FUNCTION fence.enter(text, bigint, text) SET " + timeout +
+		"ALTER FUNCTION fence.enter_many(jsonb, text) SET " + timeout +
+		statement + ";\n\n" + script("events"))
+}
+
+// keepingSettings makes a script require a transaction, and restore the settings that it changes, for the later steps
+// of a migration.
+func keepingSettings(script string) string {
 	var save, restore string
 	for _, name := range []string{
 		"search_path", "lock_timeout", "client_min_messages", "standard_conforming_strings", "quote_all_identifiers",
@@ -100,12 +116,7 @@ func (o InstallOptions) withSchema(table, statement string) string {
 		save += copySetting("fence.saved_"+name, name)
 		restore += copySetting(name, "fence.saved_"+name)
 	}
-	timeout := lockTimeout(o.LockTimeout)
-	return save + requireTransaction + "SET LOCAL " + timeout + setTable(table) +
-		trust("", true) + o.refusalSQL() + script("upgrade_locks") + dropEvents + schemaSQL() +
-		"ALTER FUNCTION fence.enter(text, bigint, text) SET " + timeout +
-		"ALTER FUNCTION fence.enter_many(jsonb, text) SET " + timeout +
-		statement + ";\n\n" + script("events") + restore
+	return save + requireTransaction + script + restore
 }
 
 // recheckSQL runs after the installation has committed. New event triggers do not see a command that was already

@@ -18,7 +18,7 @@ var (
 		select substring(c from '^lock_timeout=(.*)')::interval as timeout from pg_proc f, unnest(f.proconfig) c
 		 where f.pronamespace = to_regnamespace('fence') and f.proname = 'enter' and c ~ '^lock_timeout='`
 
-	// entrySQL takes an expression for the table's OID. A table that was dropped and restored has its old entry's name.
+	// entrySQL takes an expression for the table's OID. A table that has replaced another has that one's entry's name.
 	// Default writers are returned as null, so that they continue to follow the grants. Earlier releases and calls of
 	// fence.protect do not record whether writers were named; see writersSQL. Their list counts as the default if it has
 	// the table's owner and only roles with a grant.
@@ -36,8 +36,7 @@ var (
 		                              where w = 'public' or to_regrole(quote_ident(w)) is not null)) e (writers),
 		       jsonb_to_record(to_jsonb(p))
 		         x (guarded_columns text[], allow_insert boolean, maintainers text[], evict boolean)
-		 where c.oid = %s and p.rel = p.root and (p.rel = c.oid or p.relname = format('%%I.%%I', n.nspname, c.relname)
-		       and not exists (select from pg_class where oid = p.rel))
+		 where c.oid = %s and p.rel = p.root and (p.rel = c.oid or p.relname = format('%%I.%%I', n.nspname, c.relname))
 		 order by p.rel = c.oid desc limit 1`
 )
 

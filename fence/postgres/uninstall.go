@@ -2,14 +2,14 @@ package postgres
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/internal/sqlguard"
 )
 
-// Uninstall removes the guard from a table, named as in SQL or, if it was dropped, as [Status] lists it. The marks
+// Uninstall removes the guard from a table, which is named as in SQL, and may be gone. The marks
 // are kept, and the table's writers can still present tokens, unless dropMarks is set. That drops the schema fence,
 // needs no table, and is refused while another table is guarded or the database has a cooperative guard. A guard from
 // before v0.7.0 revokes the permission of writers that have no other table, so upgrade it first.
@@ -21,22 +21,53 @@ func Uninstall(ctx context.Context, conn *pgx.Conn, table string, dropMarks bool
 	case dropMarks && cooperative:
 		return sqlguard.StillCooperative()
 	case dropMarks && table == "":
-		return uninstall(ctx, conn, "", true)
+		return uninstall(ctx, conn, "", "", true)
 	}
-	statement, err := unprotectSQL(ctx, conn, table, dropMarks)
-	if err != nil {
-		return err
-	}
-	return uninstall(ctx, conn, statement, dropMarks)
+	return uninstall(ctx, conn, table, unprotectSQL(dropMarks), dropMarks)
 }
 
-func unprotectSQL(ctx context.Context, conn *pgx.Conn, table string, dropMarks bool) (string, error) {
-	rel, err := relation(ctx, conn, table)
-	statement := fmt.Sprintf("SELECT fence.unprotect(coalesce(fence._name(%d), %s))", rel, literal(table))
+// findTable records a table's name and what it means on the caller's search path, for installedName.
+func findTable(table string) string {
+	return setTable("pg_catalog.to_regclass("+literal(table)+")::pg_catalog.oid") +
+		"SELECT pg_catalog.set_config('fence.name', " + literal(table) + ", true),\n" +
+		"  pg_catalog.set_config('fence.schemas', pg_catalog.current_schemas(false)::pg_catalog.text, true);\n"
+}
+
+// installedName is the qualified name of that table. If none has the name, it is looked up among the guarded ones.
+const installedName = `coalesce(fence._name(` + tableOID + `), (
+  SELECT p.relname FROM fence.protected p, unnest(current_setting('fence.schemas')::text[] || '{""}') WITH ORDINALITY s (name, n),
+         LATERAL (SELECT s.name || parse_ident(current_setting('fence.name'))) given (parts)
+   WHERE parse_ident(p.relname)::name[] = parts[cardinality(parts) - 1:]::name[] ORDER BY s.n LIMIT 1
+), current_setting('fence.name'))`
+
+func unprotectSQL(dropMarks bool) string {
+	statement := "SELECT fence.unprotect(" + installedName + ")"
 	if dropMarks { // the last table may have been uninstalled earlier
 		statement += " WHERE EXISTS (SELECT FROM fence.protected)"
 	}
-	return statement, err
+	return statement
+}
+
+// PlanUninstall returns the SQL that removes a guard, as UTF-8. Run it like that of [Plan].
+func PlanUninstall(o fence.UninstallScript) (string, error) {
+	if err := sqlguard.CheckUninstall(o); err != nil {
+		return "", err
+	}
+	var find, statements string
+	if o.Cooperative {
+		statements = "SELECT fence.uninstall_cooperative();\n"
+	}
+	if o.Table != "" {
+		find = findTable(o.Table)
+		statements += "SELECT fence.unprotect(t.name) FROM (SELECT " + installedName + ") t (name)\n" +
+			" WHERE EXISTS (SELECT FROM fence.protected p WHERE p.relname = t.name OR p.rel = " + tableOID + ");\n"
+	}
+	sql := keepingSettings("SET LOCAL " + lockTimeout(DefaultLockTimeout) + find + trust("", false) +
+		dropEvents + statements + script("events"))
+	if o.NoTransaction {
+		return oneStatement + sql, nil
+	}
+	return setEncoding + begin + sql + "COMMIT;\n", nil
 }
 
 // UninstallCooperative removes the cooperative guard. The marks are kept, and its writers can still present tokens,
@@ -59,11 +90,9 @@ func UninstallCooperativeAndTable(ctx context.Context, conn *pgx.Conn, table str
 		return sqlguard.NotCooperative()
 	}
 	if table != "" {
-		if ofTable, err = unprotectSQL(ctx, conn, table, dropMarks); err != nil {
-			return err
-		}
+		ofTable = unprotectSQL(dropMarks)
 	}
-	return uninstall(ctx, conn, ofDatabase+ofTable, dropMarks)
+	return uninstall(ctx, conn, table, ofDatabase+ofTable, dropMarks)
 }
 
 // checkUninstall fails unless the database has a guard that can be changed.
@@ -83,12 +112,16 @@ func checkUninstall(ctx context.Context, conn *pgx.Conn) (cooperative bool, err 
 	return cooperative, err
 }
 
-// uninstall runs a statement, which may be empty, without the event triggers.
-func uninstall(ctx context.Context, conn *pgx.Conn, statement string, dropMarks bool) error {
+// uninstall runs a statement about a table without the event triggers. Either may be empty.
+func uninstall(ctx context.Context, conn *pgx.Conn, table, statement string, dropMarks bool) error {
+	var find string
+	if table != "" {
+		find = findTable(table)
+	}
 	then := "events"
 	if dropMarks {
 		then = "drop"
 	}
-	return run(ctx, conn, ownNames+"; SET LOCAL client_min_messages = warning; SET LOCAL "+
+	return run(ctx, conn, find+ownNames+"; SET LOCAL client_min_messages = warning; SET LOCAL "+
 		lockTimeout(DefaultLockTimeout)+dropEvents+statement+";\n"+script(then))
 }

@@ -122,7 +122,8 @@ func describe(t testing.TB, s *pgtest.Server, name, role string) contract.Databa
 			(select count(*) from fence.protected where relname like 'fence_verify%')`,
 		PruneHasWaited: `select count(*) from pg_locks join pg_stat_activity using (pid)
 			where not granted and relation = 'fence.settings'::regclass and query_start < now() - interval '1.5 s'`,
-		LoseMarks: []string{"drop event trigger fence_start; drop event trigger fence_ddl; drop event trigger fence_drop; drop table fence.high_water cascade"},
+		LoseMarks:         []string{"drop event trigger fence_start; drop event trigger fence_ddl; drop event trigger fence_drop; drop table fence.high_water cascade"},
+		LoseUpdateTrigger: "alter table %s disable trigger fence_row",
 		Effects: map[string][]string{
 			"insert into jobs values (1) on conflict (id) do update set state = 1":                  {"update"},
 			"insert into jobs values (2) on conflict (id) do update set state = 1":                  {"insert"},

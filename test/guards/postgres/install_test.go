@@ -406,8 +406,8 @@ func TestInstallIsRefused(t *testing.T) {
 	})
 	t.Run("over a newer one", func(t *testing.T) {
 		d := guarded(t)
-		d.exec("update fence.settings set version = 9")
-		if _, err := postgres.Install(ctx, d.admin, guards[0]); err == nil || !strings.Contains(err.Error(), "version 9") {
+		d.exec("update fence.settings set version = 10")
+		if _, err := postgres.Install(ctx, d.admin, guards[0]); err == nil || !strings.Contains(err.Error(), "version 10") {
 			t.Error(err)
 		}
 		d.wantSound(fence.LevelEnforced)

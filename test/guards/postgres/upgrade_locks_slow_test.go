@@ -12,7 +12,7 @@ import (
 
 func TestUpgradeDoesNotDeadlockWithFirstClaims(t *testing.T) {
 	t.Parallel()
-	for _, commit := range []string{"c39e614", "be07ee1", "05ffddf"} {
+	for _, commit := range []string{"27f73b5", "c39e614", "be07ee1", "05ffddf"} {
 		for name, c := range map[string]struct {
 			transactions []string
 			script       bool
@@ -32,7 +32,7 @@ func TestUpgradeDoesNotDeadlockWithFirstClaims(t *testing.T) {
 						d.install(t, guards[0])
 					}
 				})
-				d.want("select version::text from fence.settings", "8")
+				d.want("select version::text from fence.settings", "9")
 				d.wantSound(fence.LevelEnforced)
 			})
 		}

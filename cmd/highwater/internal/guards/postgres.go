@@ -51,6 +51,7 @@ var postgresKind = kind{
 		return postgres.Probe(ctx, config)
 	},
 	plan:         postgresPlan,
+	planRemoval:  postgres.PlanUninstall,
 	checkOptions: func(o InstallOptions) error { return errorOf(postgresPlan(o)) },
 }
 
