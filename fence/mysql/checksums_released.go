@@ -57,3 +57,17 @@ var checksumChanges = map[int]map[string]string{
 		"PROCEDURE take_slot":        "210cacc1636c1cb3182965fa2c56eb2575c85245b570304c4df6aadeade3f5f1",
 	},
 }
+
+// firstWatch has the checksums of the check for lost triggers that v0.17.0 installs, by server.
+var firstWatch = map[string]map[string]string{
+	"MariaDB": {
+		"PROCEDURE check_triggers": "1c9f83760a57be51590059a3a9b28251390efbf7d937a6ced1fd611751e62851",
+		"TRIGGER admit":            "f12af381999e37c93ba93e0fb229f27961e383808d8bfeda41a6cf8457840098",
+		"TRIGGER enter":            "cdf03084d5d3e7942ca97915ec5a96c26b94c9f6608f4b228ede5917a5d0e605",
+	},
+	"MySQL": {
+		"PROCEDURE check_triggers": "5a0945cece6a6d5b6b740b5fd3eb941a06c524e8d93225604147742e64e134f6",
+		"TRIGGER admit":            "f8c2993eac4e3f9f04a23d15cef0e3d6b3f525a0f0f0885eabbcb954a919bd99",
+		"TRIGGER enter":            "6b2efc2d45552aade9a5d1a56bb62b36c363a6bfe5e677cf294b09c502e2da42",
+	},
+}

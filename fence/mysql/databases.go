@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 	"github.com/highwater/highwater/internal/hint"
-	"github.com/highwater/highwater/internal/shell"
 )
 
 // currentDatabase returns the connection's database, or "".
@@ -43,16 +43,13 @@ func (v *inspection) withoutDropped(entries []guarded) (remaining []guarded, err
 			return nil, err
 		}
 		if dropped {
-			v.find(fence.Note, g.String(), "there is no such table; if it was dropped, run %s", g.uninstallCommand())
+			v.find(fence.Note, g.String(), "there is no such table; if it was dropped, run %s",
+				sqlguard.UninstallCommand(g.argument()))
 		} else {
 			remaining = append(remaining, g)
 		}
 	}
 	return remaining, nil
-}
-
-func (t table) uninstallCommand() string {
-	return "highwater fence uninstall TARGET --table " + shell.Quote(t.argument())
 }
 
 // argument returns the value of --table that names t.

@@ -187,17 +187,15 @@ func (g guarded) install(ctx context.Context, conn *sql.Conn, o InstallOptions) 
 	}
 	// Recreating an object would fail the writers that use it meanwhile.
 	exists := func(s statement) bool { return s.creates != nil && slices.Contains(existing, *s.creates) }
-	all := slices.DeleteFunc(slices.Concat(dialect.schema(o.LockTimeout), dialect.watch(), g.prepare(writers)), exists)
-	for _, s := range append(all, g.activate(slices.DeleteFunc(triggers, exists))...) {
-		err := run(ctx, conn, s.all()...)
-		switch n := errorNumber(err); {
-		case s.option != "" && n > 0 && n != errLockTimeout:
-			return lease.BadRequest(s.option, "%s: %v", s.requirement, err)
-		case s.standIn != nil && n > 0 && explain(err) == err: // neither a lock nor a privilege
-			return lease.BadRequest("resource", "must have types only in CAST(), and no unknown columns: %v", err)
-		case err != nil:
-			return err
-		}
+	if err := apply(ctx, conn, slices.DeleteFunc(dialect.schema(o.LockTimeout), exists)); err != nil {
+		return err
+	}
+	if err := g.refuseDroppedEarlier(ctx, conn); err != nil {
+		return err
+	}
+	all := slices.DeleteFunc(slices.Concat(dialect.watch(), g.prepare(writers)), exists)
+	if err := apply(ctx, conn, append(all, g.activate(slices.DeleteFunc(triggers, exists))...)); err != nil {
+		return err
 	}
 	// A restored dump has every table, but not the guard's account and its privileges.
 	tables, err := protected(ctx, conn)
@@ -210,6 +208,22 @@ func (g guarded) install(ctx context.Context, conn *sql.Conn, o InstallOptions) 
 		}
 	}
 	return dropUnusedMaintainers(ctx, conn)
+}
+
+// apply runs the statements of an installation, and names the option that one of them has refused.
+func apply(ctx context.Context, conn *sql.Conn, statements []statement) error {
+	for _, s := range statements {
+		err := run(ctx, conn, s.all()...)
+		switch n := errorNumber(err); {
+		case s.option != "" && n > 0 && n != errLockTimeout:
+			return lease.BadRequest(s.option, "%s: %v", s.requirement, err)
+		case s.standIn != nil && n > 0 && explain(err) == err: // neither a lock nor a privilege
+			return lease.BadRequest("resource", "must have types only in CAST(), and no unknown columns: %v", err)
+		case err != nil:
+			return err
+		}
+	}
+	return nil
 }
 
 // dropMovedTriggers frees the triggers' names after a table swap, which leaves them on the old table.

@@ -105,7 +105,7 @@ func dialectOf(ctx context.Context, q sqlrows.Querier) (dialect, error) {
 
 // schema returns the statements that create the shared objects.
 func (d dialect) schema(lockTimeout time.Duration) []statement {
-	return d.parse(lockTimeout, tablesSQL, announceSQL, claimsSQL, evictionSQL, rowsSQL, exemptionsSQL)
+	return d.parse(lockTimeout, tablesSQL, announceSQL, claimsSQL, evictionSQL, rowsSQL, exemptionsSQL, watchedSQL)
 }
 
 func (d dialect) parse(lockTimeout time.Duration, files ...string) (all []statement) {

@@ -61,11 +61,7 @@ func (o InstallOptions) stored(ctx context.Context, conn *sql.Conn) (s sqlguard.
 
 // refusals returns the statements that fail if a script would reset an option of keep.
 func (t table) refusals(keep fence.Keep) []statement {
-	schema := "DATABASE()"
-	if t.schema != "" {
-		schema = literal(t.schema)
-	}
-	entry := fmt.Sprintf(" WHERE table_schema = %s AND table_name = %s", schema, literal(t.name))
+	schema, entry := t.schemaSQL(), t.entrySQL()
 	exempts := func(field string) string {
 		return fmt.Sprintf(`SELECT 1 FROM fence.exemptions%s AND INSTR(exemptions, '"%s":')`, entry, field)
 	}
@@ -75,14 +71,17 @@ func (t table) refusals(keep fence.Keep) []statement {
 		for _, r := range sqlguard.Refusals(keep, queries) {
 			set := fmt.Sprintf("SELECT IF(EXISTS (%s), %s, @fence_why) INTO @fence_why",
 				r.Query, literal("fence refused: "+r.Message))
-			all = append(all, computed("SELECT "+literal(set)+" FROM information_schema.TABLES "+
-				"WHERE TABLE_SCHEMA = 'fence' AND TABLE_NAME = "+literal(table))...)
+			all = append(all, ifListExists(table, set)...)
 		}
 	}
 	check("settings", map[fence.Keep]string{
 		fence.KeepLockTimeout: fmt.Sprint("SELECT 1 FROM fence.settings WHERE lock_timeout <> ", DefaultLockTimeout.Seconds()),
 		fence.KeepMode: fmt.Sprintf("SELECT 1 FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %s "+
 			"AND EVENT_OBJECT_TABLE = %s AND INSTR(ACTION_STATEMENT, %s)", schema, literal(t.name), literal("CALL "+reportRow)),
+	})
+	check("prefixes", map[fence.Keep]string{ // the record of a table that has lost its triggers
+		fence.KeepMode: "SELECT 1 FROM fence.prefixes JOIN fence.protected USING (table_schema, table_name)" + entry +
+			" AND NOT EXISTS (SELECT 1 FROM fence.watched" + entry + ")",
 	})
 	check("no_evict", map[fence.Keep]string{fence.KeepNoEvict: "SELECT 1 FROM fence.no_evict" + entry})
 	check("exemptions", map[fence.Keep]string{

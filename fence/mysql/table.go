@@ -3,6 +3,7 @@ package mysql
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -53,6 +54,19 @@ func (t table) qualify(name string) string {
 		return quote(name)
 	}
 	return quote(t.schema) + "." + quote(name)
+}
+
+// schemaSQL is an expression for the name of the table's database.
+func (t table) schemaSQL() string {
+	if t.schema == "" {
+		return "DATABASE()"
+	}
+	return literal(t.schema)
+}
+
+// entrySQL is the WHERE clause that finds the table in one of the guard's lists.
+func (t table) entrySQL() string {
+	return fmt.Sprintf(" WHERE table_schema = %s AND table_name = %s", t.schemaSQL(), literal(t.name))
 }
 
 func (t table) String() string { return t.schema + "." + t.name }

@@ -56,3 +56,8 @@ func (d dialect) recordedChecksums(version int) map[string]string {
 	maps.DeleteFunc(sums, func(_, sum string) bool { return sum == "" })
 	return sums
 }
+
+// firstWatchChecksums returns those of the check for lost triggers that v0.17.0 installs, by their keys.
+func (d dialect) firstWatchChecksums() map[string]string {
+	return firstWatch[d("/*M!MariaDB*//*!80000MySQL*/")]
+}

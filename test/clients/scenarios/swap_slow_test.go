@@ -9,7 +9,7 @@ import (
 	"github.com/highwater/highwater/test/clients/internal/blocktest"
 )
 
-// On MySQL, each helper calls the check itself. Java's have a test of this name in clients/java.
+// On MariaDB and MySQL, each helper calls the check itself. Java's have a test of this name in clients/java.
 func TestSwappedTableFailsABlock(t *testing.T) {
 	testkit.Requires(t, python)
 	t.Parallel()

@@ -86,10 +86,11 @@ func (d *database) contract() contract.Database {
 			(SELECT COUNT(*) FROM fence.exemptions WHERE table_schema = 'fence_verify')`,
 		TraceObjects: `SELECT (SELECT COUNT(*) FROM information_schema.TRIGGERS WHERE TRIGGER_NAME LIKE 'fence_trace%') +
 			(SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_NAME LIKE 'fence_trace%')`,
-		TraceLog:       "fence_trace_log",
-		PruneHasWaited: "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE INFO LIKE 'UPDATE fence.settings%' AND TIME >= 3",
-		LoseMarks:      []string{"DROP TABLE fence.high_water", "DROP DATABASE fence"},
-		SilentCascades: true,
+		TraceLog:          "fence_trace_log",
+		PruneHasWaited:    "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE INFO LIKE 'UPDATE fence.settings%' AND TIME >= 3",
+		LoseMarks:         []string{"DROP TABLE fence.high_water", "DROP DATABASE fence"},
+		LoseUpdateTrigger: "DROP TRIGGER fence_%s_update; DROP TRIGGER fence_%[1]s_updated",
+		SilentCascades:    true,
 		Effects: map[string][]string{
 			"INSERT INTO jobs (id) VALUES (1) ON DUPLICATE KEY UPDATE state = 1": {"insert", "update"},
 			"INSERT INTO jobs (id) VALUES (2) ON DUPLICATE KEY UPDATE state = 1": {"insert"},

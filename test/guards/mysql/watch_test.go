@@ -14,16 +14,14 @@ import (
 	"github.com/highwater/highwater/fence/mysql"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
+	"github.com/highwater/highwater/test/guards/internal/contract"
 	"github.com/highwater/highwater/test/guards/internal/guardtest"
+	"github.com/highwater/highwater/test/internal/mytest"
 )
 
 // swap is what an online schema change does.
 const swap = `CREATE TABLE _new LIKE invoices; INSERT INTO _new SELECT * FROM invoices;
 	RENAME TABLE invoices TO _old, _new TO invoices; DROP TABLE _old`
-
-func (d *database) claim(token int, id string) string {
-	return begin + d.takeOver(token, id) + "COMMIT"
-}
 
 // statusCode runs fence status.
 func (d *database) statusCode() (code int, output string) {
@@ -35,51 +33,108 @@ func (d *database) statusCode() (code int, output string) {
 	return 0, string(out)
 }
 
-func TestSwappedTableFailsNewTokensUntilItIsReinstalled(t *testing.T) {
-	d, other := guarded(t), guarded(t)
-	app := d.as(d.app)
-	pool := d.server.Open(t, d.app, d.name)
-	seal := func(token int64, id string) error {
-		return fencemysql.Seal(fence.WithToken(t.Context(), fence.Token{Resource: d.name + "/" + id, Number: token}), pool)
-	}
-	testkit.Must(t, seal(41, "A"))
-	d.exec(swap)
-	for _, id := range []string{"A", "B"} { // with a mark, and without
-		d.unchanged(func() {
-			guardtest.WantText(t, fmt.Sprint(seal(42, id)), "highwater fence install again with --table "+d.name+".invoices")
-			if !d.server.MariaDB() { // MySQL's claim cannot check without fixing a snapshot
-				return
-			}
-			app.fails("TF005", "highwater fence install again with --table "+d.name+".invoices", d.claim(42, id))
-			app.ok("COMMIT")
-		})
-	}
-	if code, out := d.statusCode(); code != 1 || !strings.Contains(out, "--table "+d.name+".invoices --resource ") {
-		t.Errorf("fence status exited with %d, want 1 and the command that repairs the table:\n%s", code, out)
-	}
-	other.as(other.app).ok(other.claim(42, "A"))
-	_, err := mysql.Raise(t.Context(), d.root, d.name+"/A", 42)
-	testkit.Must(t, err)
-
-	d.install(d.options("invoices", "id"))
-	testkit.Must(t, seal(43, "A"))
-	if code, out := d.statusCode(); code != 0 {
-		t.Errorf("fence status exited with %d after the repair, want 0:\n%s", code, out)
-	}
+func TestLostGuards(t *testing.T) {
+	t.Parallel()
+	contract.RunLostGuards(t, func(t *testing.T) contract.Database { return emptyOn(t, mytest.Start(t)).contract() })
 }
 
-func TestClaimsIgnoreATableThatNeedsNoTriggers(t *testing.T) {
-	d := guarded(t)
-	app, o := d.as(d.app), d.options("invoices", "id")
-	d.exec("DROP TABLE `rows`")
-	app.ok(d.claim(41, "A"))
-	if code, out := d.statusCode(); code != 0 {
-		t.Errorf("fence status exited with %d after a table was dropped, want 0:\n%s", code, out)
+// check calls the check for the default database, as the manual's plain SQL does.
+func (d *database) check(id string) string {
+	return "CALL fence.check_tables(DATABASE(), '" + d.name + "/" + id + "'); "
+}
+
+func TestAnotherDatabaseStopsOnlyCallersThatNameNone(t *testing.T) {
+	live, test := guarded(t), unguarded(t)
+	for _, o := range []mysql.InstallOptions{live.options("invoices", "id"), {Table: "plain", Resource: "id"}} {
+		test.install(o)
+		defer test.uninstallTable(o.Table)
 	}
-	o.Mode = fence.Report
-	d.install(o)
+	anyDatabase := "CALL fence.check_triggers('" + live.name + "/A')"
+	test.exec("DROP DATABASE " + test.name + "; CREATE DATABASE " + test.name)
+	live.as(live.app).ok(live.check("A") + anyDatabase)
+
+	test.exec("CREATE TABLE invoices (id VARCHAR(20))")
+	live.as(live.app).ok(live.check("A") + "DO 0")
+	if code, out := live.statusCode(); code != 0 {
+		t.Errorf("fence status of the live database exited with %d, want 0:\n%s", code, out)
+	}
+	live.as(live.app).fails("TF005", "--table "+test.name+".invoices", anyDatabase)
+	test.as(test.app).fails("TF005", "uninstall --table "+test.name+".plain", live.check("A")+"DO 0")
+}
+
+func TestCheckWithoutADatabaseRemembersNoPass(t *testing.T) {
+	d := guarded(t)
+	app, check := d.as(d.app), "CALL fence.check_triggers('"+d.name+"/A')"
+	app.ok(check)
 	d.exec(swap)
-	app.ok(d.claim(42, "A"))
+	app.fails("TF005", "highwater fence install again with --table "+d.name+".invoices", check)
+}
+
+// An ORM can flush after the check. With autocommit off, MariaDB's claim would not survive a SET.
+func TestCheckForLostTriggersKeepsTheClaim(t *testing.T) {
+	d := guarded(t)
+	d.as(d.app).ok("SET autocommit = 0; " + d.enter(41, "A") + d.check("A") + write + "; COMMIT")
+}
+
+func TestRenamedTableWithAHashedNameIsNotGone(t *testing.T) {
+	d := unguarded(t)
+	d.exec("CREATE TABLE Bücher LIKE plain")
+	d.install(d.options("Bücher", "id"))
+	defer d.uninstallTable("Bücher")
+	d.exec("RENAME TABLE Bücher TO books")
+	d.install(d.options("books", "id"))
+	defer d.uninstallTable("books")
+	d.as(d.app).ok(d.check("A") + "DO 0")
+}
+
+func TestCheckPassesWhileATableIsAltered(t *testing.T) {
+	d := guarded(t)
+	app := d.as(d.app)
+	altered := d.session().start(strings.Repeat("ALTER TABLE invoices FORCE, ALGORITHM=COPY; ALTER TABLE `rows` FORCE; ", 5) + "DO 0")
+	for len(altered) == 0 {
+		app.ok(begin + d.enter(41, "A") + "SELECT NULL INTO @fence_checked; " + d.check("A") + "COMMIT")
+	}
+	testkit.Must(t, <-altered)
+}
+
+func TestCheckForLostTriggersIgnoresOtherPrefixes(t *testing.T) {
+	d := guardedOn(t, mytest.Start(t))
+	// The check looks at no table of these, so their entries are enough.
+	add := func(from, to int) {
+		for _, list := range []string{"prefixes", "watched"} {
+			d.exec(fmt.Sprintf(`INSERT INTO fence.%s WITH RECURSIVE s (n) AS (SELECT %d UNION ALL SELECT n + 1 FROM s WHERE n < %d)
+				SELECT DATABASE(), CONCAT('t', n), CONCAT(IF(n %% 2, 'a', 'z'), n, '/') FROM s; ANALYZE TABLE fence.%[1]s`, list, from, to))
+		}
+	}
+	app := d.as(d.app)
+	reads := func(call string) (n int) {
+		app.ok(call + "SET @fence_checked = NULL") // the first call also reads the procedures
+		sum := func() (sum int) {
+			rows, err := app.conn.QueryContext(t.Context(), "SHOW SESSION STATUS WHERE Variable_name IN ('Handler_read_key', 'Handler_read_next', 'Handler_read_rnd_next')")
+			testkit.Must(t, err)
+			for rows.Next() {
+				testkit.Must(t, rows.Scan(new(string), &n))
+				sum += n
+			}
+			testkit.Must(t, rows.Err())
+			return sum
+		}
+		before := sum()
+		app.ok(call + "SET @fence_checked = NULL")
+		return sum() - before
+	}
+	calls := []string{d.check("A"), "CALL fence.check_tables(DATABASE(), 'unknown'); ", "CALL fence.check_triggers('" + d.name + "/A'); "}
+	add(1, 30)
+	var few []int
+	for _, call := range calls {
+		few = append(few, reads(call))
+	}
+	add(31, 200)
+	for i, call := range calls {
+		if many := reads(call); many > few[i] {
+			t.Errorf("%sread %d rows with few tables and %d with many, want no more", call, few[i], many)
+		}
+	}
 }
 
 func TestTableGuardedDuringABlockHasLostNoTriggers(t *testing.T) {
@@ -94,7 +149,7 @@ func TestTableGuardedDuringABlockHasLostNoTriggers(t *testing.T) {
 	}))
 }
 
-func TestCheckForLostTriggersFixesNoSnapshot(t *testing.T) {
+func TestClaimFixesNoSnapshot(t *testing.T) {
 	d := guarded(t)
 	app := d.as(d.app).at("REPEATABLE READ")
 	app.ok(begin + d.takeOver(41, "A") + "DO 0")
@@ -112,8 +167,8 @@ func TestCheckForLostTriggersLooksEachTableUp(t *testing.T) {
 	if !d.server.MariaDB() { // MySQL's information_schema has other plans
 		return
 	}
-	body := d.server.Run(t, "SELECT body FROM mysql.proc WHERE db = 'fence' AND name = 'check_triggers'", "--raw")
-	variables := regexp.MustCompile(`DECLARE v_schema[^;]*;`).FindString(body)
+	body := d.server.Run(t, "SELECT body FROM mysql.proc WHERE db = 'fence' AND name = 'check_prefix'", "--raw")
+	variables := regexp.MustCompile(`DECLARE v_schema[^;]*;[^;]*;`).FindString(body)
 	query := regexp.MustCompile(`FROM information_schema.TRIGGERS[^;]*;`).FindString(body)
 	plan := d.server.Run(t, fmt.Sprintf("DELIMITER //\nBEGIN NOT ATOMIC %s SET v_schema = '%s', v_table = 'invoices'; EXPLAIN SELECT 1 %s END//",
 		variables, d.name, query))

@@ -49,7 +49,8 @@ var mysqlKind = kind{
 		}
 		return mysql.Probe(ctx, config)
 	},
-	plan: func(o InstallOptions) (string, error) { return mysql.Plan(mysql.InstallOptions(o.tableOptions())) },
+	plan:        func(o InstallOptions) (string, error) { return mysql.Plan(mysql.InstallOptions(o.tableOptions())) },
+	planRemoval: mysql.PlanUninstall,
 }
 
 type mysqlGuard struct{ db *sql.DB }

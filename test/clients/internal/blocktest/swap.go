@@ -2,6 +2,7 @@ package blocktest
 
 import (
 	"crypto/rand"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -13,22 +14,41 @@ import (
 // SwapDatabase returns a database for [Database.CheckSwappedTable], on a new server of MariaDB or MySQL.
 func SwapDatabase(t *testing.T) *Database { return onMySQL(t, mytest.Start(t), "enforcing") }
 
-// CheckSwappedTable requires a lease's first block to fail while the guarded table has lost its triggers, and only then.
+// CheckSwappedTable requires the blocks of a table's resources to fail while it has lost its triggers, and no others.
 func (db *Database) CheckSwappedTable(t *testing.T, helper Helper) {
-	succeeds := func(when string) {
-		if r := db.writeOnce(t, helper, rand.Text(), false); r.Outcome != Success {
+	install := func(binary string) {
+		testbin.Run(t, nil, binary, "fence", "install", db.target(), "--table", "swapped", "--resource", "'swapped/' || name")
+	}
+	// The blocks write to the table items, which stays guarded.
+	succeeds := func(prefix, when string) {
+		if r := db.writeOnce(t, helper, prefix+rand.Text()[:12], false); r.Outcome != Success {
 			t.Errorf("a block %s: got %s, want success", when, r.Detail)
 		}
 	}
-	db.exec(t, "CREATE TABLE copy LIKE items; RENAME TABLE items TO old, copy TO items; DROP TABLE old")
-	r := db.writeOnce(t, helper, rand.Text(), false)
-	var rows int
-	testkit.Must(t, db.admin.QueryRow("SELECT count(*) FROM items").Scan(&rows))
-	if r.Outcome != RolledBack || !strings.Contains(r.Detail, "--table "+db.Name+".items") || rows != 0 {
-		t.Errorf("a block after the swap: got %s (%s) and %d rows, want a rollback that names the table", r.Outcome, r.Detail, rows)
+	fails := func() error {
+		resource := "swapped/" + rand.Text()[:12]
+		r := db.writeOnce(t, helper, resource, false)
+		var rows int
+		testkit.Must(t, db.admin.QueryRow("SELECT count(*) FROM items WHERE name = '"+resource+"'").Scan(&rows))
+		if r.Outcome != RolledBack || !strings.Contains(r.Detail, "--table "+db.Name+".swapped") || rows != 0 {
+			return fmt.Errorf("got %s (%s) and %d rows, want a rollback that names the table", r.Outcome, r.Detail, rows)
+		}
+		return nil
 	}
+	const swap = "CREATE TABLE copy LIKE swapped; RENAME TABLE swapped TO old, copy TO swapped; DROP TABLE old"
+	db.exec(t, "CREATE TABLE IF NOT EXISTS swapped (name VARCHAR(64))")
+	install(testbin.Current(t))
+	succeeds("swapped/", "before the swap")
+	db.exec(t, swap)
+	testkit.Eventually(t, "the pass to expire", fails)
+	succeeds("swap/", "with another prefix")
+	testkit.Must(t, fails())
+
+	install(testbin.Oldest(t)) // which puts its own check back
+	db.exec(t, "DROP PROCEDURE fence.check_tables; "+swap)
+	testkit.Must(t, fails())
 	db.exec(t, "DROP PROCEDURE fence.check_triggers; DROP TRIGGER fence.admit; DROP TRIGGER fence.enter")
-	succeeds("under a guard without the check")
-	testbin.Run(t, nil, testbin.Current(t), "fence", "install", db.target(), "--table", "items", "--resource", "name")
-	succeeds("after the repair")
+	succeeds("swapped/", "under a guard without the check")
+	install(testbin.Current(t))
+	succeeds("swapped/", "after the repair")
 }

@@ -74,6 +74,20 @@ public final class Claim {
     }
   }
 
+  /**
+   * Fails if a guarded table of a lease has lost its triggers, as {@link #beforeCommit} does for a
+   * claim. After {@link #presentForStatement}, call this when only the commit remains.
+   *
+   * @throws UncheckedSqlException with SQLSTATE TF005; roll back then
+   */
+  public static void checkTables(Connection connection, Collection<? extends Lease> leases) {
+    try {
+      new Claim(Dialect.of(connection), leases).checkTriggers();
+    } catch (SQLException e) {
+      throw SqlErrors.unchecked(e);
+    }
+  }
+
   private static Claim admit(Connection connection, Collection<? extends Lease> leases)
       throws SQLException {
     if (leases.isEmpty()) {
@@ -146,7 +160,8 @@ public final class Claim {
    *
    * @throws EvictedException if the session has ended
    * @throws LeaseLostException if a lease has ended
-   * @throws UncheckedSqlException if a failed statement has aborted the transaction
+   * @throws UncheckedSqlException if a failed statement has aborted the transaction, or a guarded
+   *     table has lost its triggers
    * @throws OutcomeUnknownException if the work ended the transaction, and the rest cannot be
    *     fenced
    */
@@ -171,8 +186,20 @@ public final class Claim {
     if (endedEarly) {
       split = true;
       fenceRemainder();
-    } else {
+    }
+    try {
+      checkTriggers();
+    } catch (SQLException e) {
+      throw SqlErrors.endsSession(e) ? evicted(e) : SqlErrors.unchecked(e);
+    }
+    if (!endedEarly) {
       leases.forEach(Lease::check);
+    }
+  }
+
+  void checkTriggers() throws SQLException {
+    for (Lease lease : leases) {
+      dialect.checkTriggers(lease);
     }
   }
 

@@ -112,6 +112,7 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
       }
       case "commit" -> {
         checkLeases();
+        checkTables(presented);
         claims.forEach(Claim::markPartlyCommitted);
         transactionEnds();
       }
@@ -146,6 +147,21 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
       transactionEnds();
       rollBack(e);
       throw e;
+    }
+  }
+
+  private void checkTables(List<Lease> leases) throws SQLException {
+    if (leases.isEmpty()) {
+      return;
+    }
+    try {
+      Claim.checkTables(target, leases);
+    } catch (UncheckedSqlException e) {
+      if (e.getCause().getErrorCode() != TABLE_NOT_LOCKED) { // see present
+        transactionEnds();
+        rollBack(e.getCause());
+        throw e.getCause();
+      }
     }
   }
 
@@ -215,6 +231,7 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
       statement.setFetchSize(0); // the commit would close a cursor over returned rows
       Object result = execution.run();
       statement.setFetchSize(fetchSize);
+      checkTables(leases);
       commit();
       return result;
     }

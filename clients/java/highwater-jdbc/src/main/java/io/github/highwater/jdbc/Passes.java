@@ -1,0 +1,28 @@
+package io.github.highwater.jdbc;
+
+import java.time.Duration;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+
+/**
+ * Remembers the scopes that have lately passed the check for lost triggers. A scope names a
+ * database, and then the beginning of a resource's name that decides which tables it belongs to.
+ */
+final class Passes {
+  private static final long LASTS_NANOS = Duration.ofSeconds(5).toNanos();
+  private static final Map<String, Long> PASSED_AT = new ConcurrentHashMap<>();
+
+  private Passes() {}
+
+  static boolean cover(String name) {
+    long now = System.nanoTime();
+    return PASSED_AT.entrySet().stream()
+        .anyMatch(pass -> name.startsWith(pass.getKey()) && now - pass.getValue() < LASTS_NANOS);
+  }
+
+  static void add(String scope) {
+    long now = System.nanoTime();
+    PASSED_AT.values().removeIf(at -> now - at >= LASTS_NANOS);
+    PASSED_AT.put(scope, now);
+  }
+}
