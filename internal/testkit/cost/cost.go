@@ -30,7 +30,12 @@ func Compare(b *testing.B, rows int, unguarded, guarded func() error) {
 		without += took[0]
 		with += took[1]
 	}
-	n := float64(b.N * rows)
+	Report(b, without, with, b.N*rows)
+}
+
+// Report reports the total times of as many unguarded as guarded rows, as [Compare] does.
+func Report(b *testing.B, without, with time.Duration, rows int) {
+	n := float64(rows)
 	b.ReportMetric(float64(with)/float64(without), "x")
 	b.ReportMetric(float64(without.Microseconds())/n, "free-µs")
 	b.ReportMetric(float64(with.Microseconds())/n, "guarded-µs")

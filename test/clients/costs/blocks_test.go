@@ -58,7 +58,7 @@ func (db *database) grow(b *testing.B, binary string, tables int) {
 }
 
 // BenchmarkCostBlock compares a block with one update with that of the last release, which has its own guard and helper.
-// MariaDB and MySQL check for lost triggers in a token's first block, and SQLite in every one. Only SQLite syncs its
+// The servers check for lost triggers every five seconds, and SQLite in every block. Only SQLite syncs its
 // commits here. It has WAL and both pragmas, so each block is as short as it can be.
 func BenchmarkCostBlock(b *testing.B) {
 	const blocks, warmUp = 5, 300

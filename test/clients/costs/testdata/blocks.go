@@ -1,5 +1,6 @@
 // Command blocks runs fenced blocks on the database of its argument. The line "first N" gives each of N blocks a new
-// token, and "later N" keeps the last one.
+// token, and "later N" keeps the last one. So does "connecting N", with a new connection for each block. Two more
+// arguments can give the prefix of the resource and the ID of its row.
 package main
 
 import (
@@ -38,7 +39,11 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	token := fence.Token{Resource: "Go"}
+	prefix, id := "", "Go"
+	if len(os.Args) == 4 {
+		prefix, id = os.Args[2], os.Args[3]
+	}
+	token := fence.Token{Resource: prefix + id}
 	for {
 		var block string
 		var count int
@@ -49,8 +54,12 @@ func main() {
 			if block == "first" {
 				token.Number++
 			}
+			if block == "connecting" {
+				db.SetMaxIdleConns(0)
+				db.SetMaxIdleConns(2)
+			}
 			err := inTx(fence.WithToken(context.Background(), token), db, nil, func(tx *sql.Tx) error {
-				_, err := tx.Exec("UPDATE t0 SET n = n + 1 WHERE id = 'Go'")
+				_, err := tx.Exec("UPDATE t0 SET n = n + 1 WHERE id = '" + id + "'")
 				return err
 			})
 			if err != nil {
