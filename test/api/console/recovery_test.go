@@ -44,7 +44,8 @@ func TestConsoleExplainsARestore(t *testing.T) {
 	run("sequence", "start", "orders", "1000")
 	backup := filepath.Join(t.TempDir(), "backup")
 	run("snapshot", "save", backup)
-	n = startNodes(t, []string{testbin.Current(t)})[0] // it knows the lease only from the backup
+	n = startNodes(t, []string{testbin.Current(t)})[0]                                        // it knows the lease only from the backup
+	b.check(postUntilAccepted(t.Context(), n.url("v1/sequences/automatic/0"), "", "0", "{}")) // waits for its floor
 	run("snapshot", "restore", backup, "--yes", "--other-cluster")
 
 	b.open(n.url("#resource=job"))
