@@ -2,6 +2,7 @@
 
 import pickle
 import unittest
+from typing import TYPE_CHECKING
 from unittest import mock
 
 import django
@@ -14,6 +15,9 @@ from django.db import transaction
 import highwater.testing
 from highwater.celery import LeasedTask
 from pages import run_blocks
+
+if TYPE_CHECKING:
+    from decimal import Decimal
 
 settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}})
 django.setup()
@@ -115,6 +119,18 @@ class Tasks(unittest.TestCase):
         ):
             task = self.define(**options)
             self.assertEqual([task({"id": 7}), task(order={"id": 7}, style="pdf")], ["7/csv", "7/pdf"])
+
+    def test_an_annotation_needs_no_import_at_run_time(self):
+        def name(order: Decimal):
+            return f"orders/{order}"
+
+        def export(task, order: Decimal):
+            return task.lease.resource
+
+        for resource in "orders/{order}", name:
+            options = {"client": highwater.testing.Client(), "resource": resource, "autoretry_for": [OSError]}
+            task = Celery().task(export, base=LeasedTask, bind=True, shared=False, lazy=False, **options)
+            self.assertEqual(task(7), "orders/7")
 
     def test_the_manuals_function_names_the_resource(self):
         seen = []

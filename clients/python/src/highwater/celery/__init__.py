@@ -8,7 +8,6 @@
 
 import copy
 import functools
-import inspect
 import sys
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -87,7 +86,7 @@ class LeasedTask(Task):
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         """Run the task under its lease. A direct or eager call has no queue to go back to, so it raises any error."""
-        call = inspect.signature(self.run).bind(*args, **kwargs)
+        call = _calls.signature_of(self.run).bind(*args, **kwargs)
         call.apply_defaults()
         resource = _calls.resource(self, call)
         request, work = self.request, functools.partial(super().__call__, *args, **kwargs)

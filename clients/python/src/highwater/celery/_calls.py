@@ -3,6 +3,7 @@
 import hashlib
 import inspect
 import pickle
+from annotationlib import Format
 from collections.abc import Callable
 from inspect import BoundArguments, Parameter
 from string import Formatter
@@ -17,11 +18,16 @@ _VARIADIC = Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD
 _NAMED = Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY
 
 
+def signature_of(function: Callable[..., Any]) -> inspect.Signature:
+    """An annotation can name a type that is imported only for type checkers."""
+    return inspect.signature(function, annotation_format=Format.FORWARDREF)
+
+
 def check_resource(task: Any) -> None:
     """Refuse a resource that would fail every job."""
     if isinstance(inspect.getattr_static(task, "resource", None), property):  # it may need a job
         return
-    given, signature = _given(task), inspect.signature(task.run)
+    given, signature = _given(task), signature_of(task.run)
     expected = f"the arguments of {task.name}, which are ({', '.join(signature.parameters)})"
     if isinstance(given, str):
         for field in _fields(given):
@@ -34,7 +40,7 @@ def check_resource(task: Any) -> None:
         example: Any = dict.fromkeys(signature.parameters)
         args, kwargs = _passed(given, BoundArguments(signature, example))
         try:
-            inspect.signature(given).bind(*args, **kwargs)
+            signature_of(given).bind(*args, **kwargs)
         except TypeError as error:
             raise BadRequest(f"resource must be a function of {expected}: {error}") from None
 
@@ -82,7 +88,7 @@ def _passed(function: Callable[..., str], call: BoundArguments) -> tuple[tuple[A
     """A function that uses the task's names gets the arguments that it names. Any other is called as the task is."""
     named = {k: v for k, v in call.arguments.items() if call.signature.parameters[k].kind not in _VARIADIC}
     passed: dict[str, Any] = {}
-    for name, parameter in inspect.signature(function).parameters.items():
+    for name, parameter in signature_of(function).parameters.items():
         if parameter.kind is Parameter.VAR_KEYWORD:
             passed |= named | call.kwargs
         elif parameter.kind in _NAMED and name in named:
