@@ -61,7 +61,7 @@ function worker() {
   const workers = [
     start(), start(),
     other("limited", { lease: { maxHoldMs: 2000 } }),
-    other("fragile", { maxStalledCount: 1, stalledInterval: 1000 }),
+    other("fragile", { maxStalledCount: 1, stalledInterval: 1000, lockDuration: 3_600_000 }),
     other("patient", { resource: () => "exports/1", lease: { waitMs: 3_600_000 }, concurrency: 2 }),
   ];
   process.on("SIGTERM", () => Promise.all(workers.map((each) => each.close())));
