@@ -19,12 +19,19 @@ type tablesKind struct {
 	flags []string
 	// from and to enclose the part of that script which concerns only its table. The whole would take minutes for 200.
 	from, to string
+	// around is a format that runs those parts.
+	around string
 }
 
+// withoutGrants skips what PostgreSQL's guard repeats for all tables whenever it guards one. A whole script undoes it.
+const withoutGrants = `DROP EVENT TRIGGER IF EXISTS fence_ddl;
+	CREATE OR REPLACE FUNCTION fence._grant_writers(p_dropped text[]) RETURNS void LANGUAGE sql AS ''; `
+
 var tablesKinds = []tablesKind{
-	{"PostgreSQL", onPostgres, nil, "SELECT fence.protect('", "\n"},
-	{"MySQL", onMySQL, []string{"--writer", "job@127.0.0.1"}, "CREATE TEMPORARY TABLE fence.check_resource", "UPDATE fence.protected SET"},
-	{"SQLite", onSQLite, nil, "CREATE TEMP TABLE fence_check AS", "DELETE FROM fence_watched WHERE name NOT IN"},
+	{"PostgreSQL", onPostgres, nil, "SELECT fence.protect('", "\n", withoutGrants + "%s"},
+	{"MySQL", onMySQL, []string{"--writer", "job@127.0.0.1"}, "CREATE TEMPORARY TABLE fence.check_resource", "UPDATE fence.protected SET",
+		"SET SESSION sql_mode = 'PIPES_AS_CONCAT'; %s"},
+	{"SQLite", onSQLite, nil, "CREATE TEMP TABLE fence_check AS", "DELETE FROM fence_watched WHERE name NOT IN", "BEGIN; %s COMMIT"},
 }
 
 // idlers is how many jobs of each kind write once after a pause.
@@ -55,10 +62,8 @@ func (k tablesKind) growPrefixed(b *testing.B, db *database, binary string, tabl
 		table := fmt.Sprint("t", db.tables)
 		fmt.Fprintf(&all, create+"%s\n", table, k.from+strings.ReplaceAll(own, "another", table))
 	}
-	if k.name == "MySQL" && all.Len() > 0 {
-		exec("SET SESSION sql_mode = 'PIPES_AS_CONCAT'; " + all.String())
-	} else if all.Len() > 0 {
-		exec("BEGIN; " + all.String() + "COMMIT")
+	if all.Len() > 0 {
+		exec(fmt.Sprintf(k.around, all.String()))
 	}
 	exec(script("t0"))
 }
@@ -82,7 +87,8 @@ func BenchmarkCostTables(b *testing.B) {
 						if tables == 1 {
 							jobs[id][i] = startWorker(server, nil, append(trees[i].command(server, "Go", "blocks"), db.url, "t0/", fmt.Sprint(id))...)
 						}
-						testkit.Must(server, jobs[id][i].does("first", 10)())
+						testkit.Must(server, jobs[id][i].does("first", 1)())
+						testkit.Must(server, jobs[id][i].does("later", 9)())
 					}
 				}
 				paused, busy := time.Now(), jobs[2*idlers]
