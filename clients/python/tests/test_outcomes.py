@@ -182,6 +182,7 @@ class Outcomes(unittest.TestCase):
 
         with ExitStack() as stack:
             writer = dbapi(stack, "mysql", partial(CONNECT["mysql"], autocommit=True))
+            stack.enter_context(mock.patch("highwater._sql.passes.cover", return_value=True))  # a recent pass
             cursor, others = writer.target.cursor(), len(["BEGIN", "COMMIT", "SHOW"])
             start = received()
             with client.hold(uuid.uuid4().hex, seal=writer.target) as lease:

@@ -54,6 +54,10 @@ func (s Sweep) Check(t *testing.T, db *Database) {
 			w.sweepFrom(body, fault{cutAfter, end, max(1, healthy.lastTrips-1)})
 		}
 	}
+	// A block that also checks for lost triggers has more round trips, so the faults can have missed the commit.
+	for tries := 0; db.Kind == "mysql" && !w.cutCommit && tries < 3; tries++ {
+		w.sweepFrom(bodies[0], fault{cutAfter, len(bodies[0]) + 1, 1})
+	}
 	if db.Kind != "sqlite" && !w.cutCommit {
 		t.Error("no cut followed a commit, want at least one")
 	}
