@@ -79,6 +79,18 @@ func TestRebuildFromBackupStopsTheLostNodesAndKeepsTheirLeases(t *testing.T) {
 	expect(t, exitDone, "", "acquire", "job", third)
 }
 
+func TestRepeatedRecoverStillPrintsTheOriginalCluster(t *testing.T) {
+	t.Parallel()
+	n, _ := startAlone(t)
+	view, err := n.View(t.Context(), 0)
+	must(t, err)
+	n.kill(0)
+	command := []string{"recover", "--yes", "--node-id=n1", "--data-dir", n.DataDir(0)}
+	expect(t, exitDone, "HIGHWATER_REPLACES="+view.ClusterID+"\n", command...)
+	expect(t, exitDone, "HIGHWATER_REPLACES="+view.ClusterID+",", command...)
+	expect(t, exitDone, `"replaces":["`+view.ClusterID+`",`, append(command, "--json")...)
+}
+
 func TestRebuildWithoutABackupStartsPausedAndIsJoined(t *testing.T) {
 	t.Parallel()
 	n := startNodes(t, "--raft-timeout=1s")
