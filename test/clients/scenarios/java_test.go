@@ -15,10 +15,13 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
+// mavenDriver compiles the worker and the driver, and lists their libraries.
+const mavenDriver = `MAVEN_OPTS='-XX:+UseSerialGC -XX:TieredStopAtLevel=1' mvn -B -q -pl highwater-testing -am \
+	test-compile dependency:build-classpath -Dmdep.outputFile=target/classpath`
+
 // compileJava builds a copy, so that another Maven run cannot replace the classes of a running worker.
 var compileJava = sync.OnceValues(func() ([]byte, error) {
-	const script = `tar -cC "$1" --exclude target java | tar -xC "$0" && cd "$0/java" &&
-		MAVEN_OPTS='-XX:+UseSerialGC -XX:TieredStopAtLevel=1' mvn -B -q -pl highwater-testing -am test-compile dependency:build-classpath -Dmdep.outputFile=target/classpath`
+	const script = `tar -cC "$1" --exclude target java | tar -xC "$0" && cd "$0/java" && ` + mavenDriver
 	return exec.Command("sh", "-c", script, scratch, testkit.Path("clients")).CombinedOutput()
 })
 
