@@ -25,7 +25,7 @@ func pageOf(heading string) string {
 	case "Join the other nodes", "Form a new cluster":
 		return byHandPage
 	case "Update and copy", "Save a node's memory", stopNodes, "Prepare new machines", "Recover a survivor", "Restore a backup",
-		"Start from nothing", startOthers:
+		"Start from nothing", "Name the old cluster", "Finish and resume", startOthers:
 		return toolingPage
 	}
 	return incidentsPage
@@ -70,6 +70,9 @@ const (
 	recovered = tokensIncrease + `VALUE=$(($(highwater next invoice-numbers) - $(cat start)))
 		[ $VALUE -ge 0 -a $VALUE -lt 1000 ]
 		`
+	// named checks that every node runs with the setting that highwater recover has printed.
+	named = `for n in n1 n2 n3; do machine run $n grep -qzx "$REPLACES" /proc/$(pid_of $n)/environ; done
+		` + recovered
 	staysSmall = recovered + `[ "$(highwater acquire restored)" -lt 1000000 -a "$(highwater next order-ids)" -lt 1000000 ]`
 	// leaseSurvives checks that the holder from before the incident can still renew.
 	leaseSurvives = `await healthy 3; highwater renew invoices/B-1042 --token "$TOKEN"` + "\n"
@@ -85,8 +88,9 @@ const (
 	startOthers      = "Start the other nodes"
 	thenStart        = " > " + startOthers
 	thenJoin         = " > Join the other nodes"
-	survivorSteps    = stopNodes + " > Recover a survivor"
-	backupSteps      = "Save a node's memory > " + stopNodes + " > Restore a backup"
+	thenResume       = " > Name the old cluster > Finish and resume"
+	survivorSteps    = stopNodes + " > Recover a survivor" + thenResume
+	backupSteps      = "Save a node's memory > " + stopNodes + " > Restore a backup" + thenResume
 	emptySteps       = stopNodes + " > Start from nothing" + thenFinish
 	emptyStepsByHand = stopNodes + " > Form a new cluster > Start from nothing" + thenFinish
 	restoredVolumes  = "Volumes or machines were restored from snapshots" + thenFinish
@@ -112,11 +116,12 @@ var incidents = []incident{
 		working + "highwater snapshot save backup; served; bare_machine 1 2 3; APPLY_WITH='--package highwater-linux-amd64.deb'", recovered},
 	{"no backup", withoutBackup, working + emptyDisks, recovered},
 	{"no backup and small tokens", withoutBackup, smallTokens + working + emptyDisks, staysSmall},
-	{"steps after a lost quorum", survivorSteps + thenStart, working + lostQuorum, recovered},
-	{"steps with new addresses", stopNodes + " > Prepare new machines > Recover a survivor" + thenStart, working + movedMachines, recovered},
-	{"steps with a backup", backupSteps + thenStart, working + lostFiles, recovered},
+	{"steps after a lost quorum", survivorSteps + thenStart, working + lostQuorum, named},
+	{"steps with new addresses", stopNodes + " > Prepare new machines > Recover a survivor" + thenResume + thenStart,
+		working + movedMachines, recovered},
+	{"steps with a backup", backupSteps + thenStart, working + lostFiles, named},
 	{"steps without a backup", stopNodes + " > Update and copy > Start from nothing" + thenFinish, working + "new_machine 2 3", recovered},
-	{"lost quorum" + byHand, survivorSteps + thenJoin, working + lostQuorum, recovered},
+	{"lost quorum" + byHand, survivorSteps + thenJoin, working + lostQuorum, named},
 	{"no backup" + byHand, emptyStepsByHand, working + lostFiles, recovered},
 	{"missing backup", "A backup is missing", working, `curl -fsS --cacert "$HIGHWATER_TLS_CA" -H "Authorization: Bearer $HIGHWATER_API_KEY" \
 		https://10.0.0.{1,2,3}:8400/metrics | grep '^highwater_last_backup_timestamp_seconds [1-9]'`},
