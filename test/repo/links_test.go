@@ -68,9 +68,13 @@ func TestManualLinksResolve(t *testing.T) {
 func TestManualIndexListsEveryPage(t *testing.T) {
 	pages := repositoryFiles(t, ".md")
 	for name := range pages {
+		index := "docs/README.md"
 		page, ok := strings.CutPrefix(name, "docs/")
-		if ok && page != "README.md" && !strings.Contains(pages["docs/README.md"], "]("+page+")") {
-			t.Errorf("docs/README.md does not link to %s", page)
+		if strings.HasPrefix(page, "internals/") {
+			index, page = "CONTRIBUTING.md", name
+		}
+		if ok && name != index && !strings.Contains(pages[index], "]("+page+")") {
+			t.Errorf("%s does not link to %s", index, page)
 		}
 	}
 }
