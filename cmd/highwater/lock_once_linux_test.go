@@ -111,7 +111,7 @@ func testLockOnce(t *testing.T, endpoint string) {
 		"follows the manual": func(c *lockCase) {
 			c.write("backup", "echo ran >>runs")
 			own := strings.NewReplacer("cron/backup", c.name, "/usr/local/bin/", "./", "$(date -I)", "today")
-			crontab := strings.Split(testkit.BlockWith(c, "docs/develop/lock.md", "crontab", "--once"), "\n")
+			crontab := strings.Split(testkit.BlockWith(c, "docs/develop/cron.md", "crontab", "--once"), "\n")
 			job, alert := own.Replace(crontab[0][len("0 2 * * * "):]), own.Replace(crontab[1][len("0 9 * * * "):])
 			c.exits(c.sh("{ "+alert+"; } >mail 2>&1"), 0)
 			c.matches("mail", "has not succeeded")

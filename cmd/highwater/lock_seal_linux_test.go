@@ -140,7 +140,7 @@ func testLockWaits(t *testing.T, endpoint string) {
 			c.matches("result", `^\d+\n$`)
 		},
 		"not at all in the documented crontab line": func(c *lockCase) {
-			crontab := testkit.BlockWith(c, "docs/develop/lock.md", "crontab", "highwater lock")
+			crontab := testkit.BlockWith(c, "docs/develop/cron.md", "crontab", "highwater lock")
 			line := regexp.MustCompile(`(?m)^\S+ \* \* \* \* (highwater lock .* -- )\S+$`).FindStringSubmatch(crontab)
 			cron := line[1] + "echo ran >>mail 2>&1"
 			c.exits(c.sh(cron), 0)

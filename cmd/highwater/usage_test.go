@@ -151,7 +151,7 @@ func TestEnvironmentCanSetEveryFlag(t *testing.T) {
 func TestDeployedVariablesAreAllKnown(t *testing.T) {
 	help := testkit.Run(t, exec.Command(command(t), "serve", "--help"))
 	forClients := map[string]bool{"HIGHWATER_API_KEY": true, "HIGHWATER_ENDPOINTS": true, "HIGHWATER_TLS_CA": true}
-	for _, file := range []string{"docker-compose.yml", "docs/deploy/kubernetes.yaml", "docs/deploy/highwater.service", "docs/operate/security.md", "docs/operate/by-hand.md"} {
+	for _, file := range []string{"docker-compose.yml", "docs/deploy/kubernetes.yaml", "docs/deploy/highwater.service", "docs/operate/security.md", "docs/operate/own-tooling.md"} {
 		set := regexp.MustCompile(`(?m)^ *(?:Environment=|- \{name: |- name: )?(HIGHWATER_[A-Z_]+)[:=,\n]`).FindAllStringSubmatch(testkit.Read(t, file), -1)
 		if len(set) == 0 {
 			t.Errorf("%s sets nothing", file)

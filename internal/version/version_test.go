@@ -20,7 +20,7 @@ func TestPackagesCarryTheSameNumber(t *testing.T) {
 		{"clients/typescript/package.json", `(?m)^  "version": "(.*)"`},
 		{"clients/typescript/README.md", `highwater-(\d\S*)\.tgz`},
 		{"clients/java/spring.md", `<version>(.*)</version>`},
-		{"clients/java/README.md", `<version>(.*)</version>`},
+		{"clients/java/README.md", `highwater-jdbc</artifactId>\s*<version>(.*)</version>`},
 	} {
 		text, err := os.ReadFile(filepath.Join("../..", p.file))
 		if err != nil {

@@ -88,7 +88,7 @@ func TestLockOnceLosesNoJob(t *testing.T) {
 
 func TestTheManualsRunKeepsItsNameOnALateHost(t *testing.T) {
 	t.Parallel()
-	line := testkit.BlockWith(t, "docs/develop/lock.md", "crontab", "cron/sync")
+	line := testkit.BlockWith(t, "docs/develop/cron.md", "crontab", "cron/sync")
 	name := func(now string) string {
 		return run(t, nil, "sh", "-c", "date() { echo "+now+"; }; echo "+strings.Split(line, `"`)[1])
 	}

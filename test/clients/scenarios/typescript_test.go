@@ -14,7 +14,7 @@ import (
 	"github.com/highwater/highwater/test/internal/redistest"
 )
 
-var typeScriptPage = testkit.Path("clients/typescript/README.md")
+var typeScriptPage = testkit.Path("clients/typescript/reference.md")
 
 func TestTypeScriptHoldsLeasesAndFencesWrites(t *testing.T) {
 	t.Parallel()

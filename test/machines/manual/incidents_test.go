@@ -10,7 +10,6 @@ const (
 	incidentsPage = "docs/incidents.md"
 	recoveryPage  = "docs/operate/recovery.md"
 	upgradingPage = "docs/operate/upgrading.md"
-	byHandPage    = "docs/operate/by-hand.md"
 	toolingPage   = "docs/operate/own-tooling.md"
 )
 
@@ -22,10 +21,8 @@ func pageOf(heading string) string {
 		return recoveryPage
 	case "If no node reports a higher level":
 		return upgradingPage
-	case "Join the other nodes", "Form a new cluster":
-		return byHandPage
 	case "Update and copy", "Save a node's memory", stopNodes, "Prepare new machines", "Recover a survivor", "Restore a backup",
-		"Start from nothing", "Name the old cluster", "Finish and resume", startOthers:
+		"Start from nothing", "Name the old cluster", "Finish and resume", startOthers, "Join the other nodes", "Form a new cluster":
 		return toolingPage
 	}
 	return incidentsPage
@@ -167,7 +164,7 @@ var incidents = []incident{
 }
 
 func TestEveryIncidentWithCommandsIsRun(t *testing.T) {
-	run := []string{"Incidents", "Nodes"} // life_slow_test.go runs the second
+	run := []string{"Before you run a command", "Nodes"} // life_slow_test.go runs the second
 	for _, incident := range incidents {
 		run = append(run, strings.Split(incident.headings, " > ")...)
 	}

@@ -54,12 +54,12 @@ func (s *shell) defineCopy(heading string) {
 // setUpWithInit gives the machines their files, and the shell the operator's settings. The nodes do not run yet.
 func (s *shell) setUpWithInit() {
 	s.must("init_cluster")
-	s.follow(incidentsPage, []string{"Incidents"}, nil)
+	s.follow(incidentsPage, []string{"Before you run a command"}, nil)
 }
 
-// setUpByHand is setUpWithInit for a reader of byHandPage. It also prepares n4 to join.
+// setUpByHand is setUpWithInit for a reader who writes the files. It also prepares n4 to join.
 func (s *shell) setUpByHand() {
-	block := func(word string) string { return testkit.BlockWith(s.t, byHandPage, "sh", word) }
+	block := func(word string) string { return testkit.BlockWith(s.t, toolingPage, "sh", word) }
 	s.must("(" + block("cert init") + block("key new") + ")\ncat > settings <<END\n" + block("NODE_ID") + `END
 		highwater key new --name application --right 'lease:*' --right 'sequence:*' --add-to keys > application
 		new_machine 4; highwater cert node --id n4 --host 10.0.0.4
@@ -69,5 +69,5 @@ func (s *shell) setUpByHand() {
 		done
 		sed -i 's|INITIAL_CLUSTER.*|JOIN=https://10.0.0.1:8400,https://10.0.0.2:8400|' n4/etc/highwater.env
 		setting HIGHWATER_RAFT_TIMEOUT=1s`)
-	s.follow(byHandPage, []string{"Set up a cluster"}, nil)
+	s.follow(toolingPage, []string{"Set up a cluster"}, nil)
 }

@@ -72,12 +72,12 @@ func TestRunbookOperationsWorkInAClusterSetUpByHand(t *testing.T) {
 	sh := newMachines(t)
 	sh.setUpByHand()
 	sh.must("start 1 2 3; await healthy 3; sed -i /application/d keys")
-	sh.follow(byHandPage, []string{"Change keys or certificates", "Add a node"}, nil)
+	sh.follow(toolingPage, []string{"Change keys or certificates", "Add a node by hand"}, nil)
 	sh.must(`await 'HIGHWATER_API_KEY=$(cat application) highwater floor 2>&1 | grep unauthenticated'
 		highwater node remove n4; await "logged n4 'was removed from the cluster'"; stop 4
 		machine run n3 ip address add 10.0.0.5/24 dev eth0
 		stop 2; rm -r n2/lib/highwater; start 2; await "logged n2 'with another data directory'"`)
-	sh.follow(byHandPage, []string{"Replace a node", "Change an address"}, func(_, command string) string {
+	sh.follow(toolingPage, []string{"Replace a node by hand", "Change an address by hand"}, func(_, command string) string {
 		if strings.HasPrefix(command, "ssh n2 sed") {
 			sh.must("await healthy 3")
 		}

@@ -88,29 +88,18 @@ class ManualTest {
   @BeforeAll
   static void compileExamples() throws IOException {
     var source = new StringBuilder(IMPORTS);
-    var pages = List.of("README.md", "recipes.md", "spring.md");
+    var pages = List.of("reference.md", "recipes.md", "spring.md");
     for (String name : pages) {
       String page = Files.readString(Path.of("..", name));
       var blocks = Pattern.compile("(?s)```java\\R(.*?)```").matcher(page).results().toList();
       assertThat(blocks).as("the examples of %s", name).isNotEmpty();
       for (var block : blocks) {
         String code = block.group(1);
-        if (code.startsWith("import ")) {
-          continue; // a complete program, for readmeExampleCompiles
-        }
         boolean isClass = code.startsWith("@") || code.startsWith("class ");
         source.append(isClass ? code : STATEMENTS.formatted(source.length(), code));
       }
     }
     compile("Examples.java", source);
-  }
-
-  @Test
-  void readmeExampleCompiles() throws IOException {
-    String readme = Files.readString(Path.of("../README.md"));
-    var block = Pattern.compile("(?s)```java\\R(.*?)```").matcher(readme);
-    assertThat(block.find()).as("the README has a Java example").isTrue();
-    compile("Example.java", block.group(1));
   }
 
   private static void compile(String name, CharSequence source) throws IOException {
