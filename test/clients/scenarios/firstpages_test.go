@@ -74,7 +74,7 @@ func followFirstPage(t *testing.T, name string, env []string, standIns ...string
 // checkoutOf returns a CHECKOUT setting with a copy of one client, because installing it writes beside its source.
 func checkoutOf(t *testing.T, client string) string {
 	dir := t.TempDir()
-	run(t, nil, "bash", "-ec", `set -o pipefail; cd "$0"; git ls-files -z "clients/$1" | xargs -0 cp --parents -t "$2"`,
+	run(t, nil, "bash", "-ec", `set -o pipefail; cd "$0"; git ls-files -z "clients/$1" | xargs -0 cp -P --parents -t "$2"`,
 		testkit.Path("."), client, dir)
 	return "CHECKOUT=" + dir
 }
