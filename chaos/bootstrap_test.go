@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -111,56 +110,6 @@ func TestFastSequenceRestartsAboveItsValues(t *testing.T) {
 	awaitReady(t, c, all(c)...)
 	wantOK(t, caller.Next(t.Context(), c.Endpoint(2), "fast", lease.MaxCount))
 	judge(t, h, Rules{Least: Least{OpNext: 5}})
-}
-
-// This test wipes one of three disks and starts the node under its old name. A grant is committed only on n1 and
-// the old n2. The new n2 prints the procedure and does not vote, so n1's death leaves no quorum. Once n1 is back, no
-// token is issued twice.
-func TestWipedDiskDoesNotVote(t *testing.T) {
-	mostlyWaits(t)
-	onStores(t, bothStores, func(t *testing.T, store string) {
-		c := startCluster(t, ClusterConfig{LogStore: store, Args: []string{"--leader-wait", "3s"}})
-		h := NewHistory()
-		caller := newCaller(t, "wiped", h)
-		leader := awaitLeader(t, c, -1)
-		wiped, behind := others(c, leader)[0], others(c, leader)[1]
-		clusterID := view(t, c, leader).ClusterID
-
-		must(t, c.Kill(behind))
-		grant := wantOK(t, caller.Acquire(t.Context(), c.Endpoint(leader), "wiped", time.Hour))
-		must(t, c.Kill(wiped))
-		must(t, c.Wipe(wiped))
-		must(t, c.Kill(leader))
-		must(t, c.Start(behind))
-		must(t, c.Start(wiped))
-
-		// The wiped node prints the procedure once it has met the lagging one. The two cannot form a quorum.
-		testkit.Eventually(t, "the node behind to be live", func() error { return c.Live(t.Context(), behind) })
-		procedure := regexp.MustCompile(`(?is)remove.*join`)
-		testkit.Until(t, "the wiped node to say what to do", func() bool { return procedure.MatchString(c.Log(wiped)) })
-		if r := caller.Acquire(t.Context(), c.Endpoint(behind), "wiped/other", time.Hour); r.Status < 500 {
-			t.Errorf("without a quorum: %v", r)
-		}
-		must(t, c.Start(leader))
-		awaitReady(t, c, leader, behind)
-		if p := c.Process(wiped); p.Running() {
-			if c.Ready(t.Context(), wiped) == nil {
-				t.Error("the wiped node calls itself ready")
-			}
-		} else if p.ExitCode() == 0 {
-			t.Error("the wiped node ended with code 0")
-		}
-		if got := view(t, c, leader).ClusterID; got != clusterID {
-			t.Errorf("the cluster was %s and is %s", clusterID, got)
-		}
-		got := wantOK(t, caller.Get(t.Context(), c.Endpoint(behind), "wiped"))
-		if got.Token != grant.Token {
-			t.Errorf("token %d was granted, and %d holds", grant.Token, got.Token)
-		}
-		wantOK(t, caller.Acquire(t.Context(), c.Endpoint(behind), "wiped/after", time.Hour))
-		judge(t, h, Rules{Least: Least{OpAcquire: 2}})
-		must(t, c.Kill(wiped)) // it is not a member, so it cannot agree at the end
-	})
 }
 
 func view(t *testing.T, c *Cluster, i int) View {

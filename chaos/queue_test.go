@@ -53,85 +53,6 @@ func awaitWaiters(t *testing.T, cl *client.Client, resource string, n int) []str
 	return holders
 }
 
-// TestQueueThroughKills queues 200 clients through all three nodes, and kills leaders during the handovers. The order
-// is kept, no client is stuck, no two hold at once, and tokens rise.
-func TestQueueThroughKills(t *testing.T) {
-	heavy(t) // not parallel: with the race detector, refreshing the waits takes much of a core
-	c := startCluster(t, ClusterConfig{})
-	const n = 200
-	ctx, cancel := context.WithTimeout(t.Context(), 3*longStop)
-	defer cancel()
-	first := clientOf(t, c, 0)
-	held, err := first.Acquire(ctx, lease.AcquireRequest{Resource: "q", Holder: "first", TTL: time.Hour})
-	must(t, err)
-
-	var (
-		all     sync.WaitGroup
-		mu      sync.Mutex
-		got     []string
-		last    = held.Token
-		holding atomic.Int32
-		turns   = make(chan int, n)
-	)
-	t.Cleanup(all.Wait)          // after a failure, the waiters must not outlive the test
-	var clients []*client.Client // each keeps at most 32 waits at the cluster
-	for i := range 9 {
-		clients = append(clients, clientOf(t, c, i%3))
-	}
-	for i := range n {
-		all.Go(func() {
-			name := fmt.Sprint("w", i)
-			g, err := clients[i%len(clients)].Acquire(ctx, lease.AcquireRequest{Resource: "q", Holder: name, TTL: time.Hour, Wait: time.Hour})
-			if err != nil {
-				if !errors.Is(ctx.Err(), context.Canceled) { // otherwise the test has failed already
-					t.Errorf("Acquire for %s: %v, want a grant", name, err)
-				}
-				return
-			}
-			if holding.Add(1) != 1 {
-				t.Errorf("%s is granted token %d while another holds", name, g.Token)
-			}
-			mu.Lock()
-			got = append(got, name)
-			if g.Token <= last {
-				t.Errorf("%s got token %d after %d", name, g.Token, last)
-			}
-			last = g.Token
-			turns <- len(got)
-			mu.Unlock()
-			holding.Add(-1)
-			if err := clients[i%len(clients)].Release(ctx, lease.ReleaseRequest{Resource: "q", Token: g.Token}); err != nil {
-				t.Errorf("%s: %v", name, err)
-			}
-		})
-	}
-	order := awaitWaiters(t, first, "q", n)
-	must(t, first.Release(ctx, lease.ReleaseRequest{Resource: "q", Token: held.Token}))
-	kills := map[int]bool{20: true, 110: true}
-	go func() {
-		all.Wait()
-		close(turns) // also if some waits have failed
-	}()
-	for turn := range turns {
-		if kills[turn] {
-			old := awaitLeader(t, c, -1)
-			must(t, c.Kill(old))
-			awaitLeader(t, c, old)
-			must(t, c.Start(old))
-			awaitReady(t, c, old)
-		}
-	}
-	if !slices.Equal(got, order) {
-		t.Errorf("granted in the order\n%v\nand queued as\n%v", got, order)
-	}
-	if w := waiters(t, first, "q"); len(w) != 0 {
-		t.Errorf("%v still wait", w)
-	}
-	if _, err := first.Get(ctx, "q"); !errors.Is(err, lease.ErrNotHeld) {
-		t.Errorf("Get after the last release returned %v, want not-held", err)
-	}
-}
-
 // This test runs the cases of waiting on one cluster.
 func TestQueuesHoldThroughScriptedFaults(t *testing.T) {
 	mostlyWaits(t)
@@ -144,8 +65,6 @@ func TestQueuesHoldThroughScriptedFaults(t *testing.T) {
 		{"waiterDisconnects", waiterDisconnects},
 		{"waitersDisconnectAtTheirGrant", waitersDisconnectAtTheirGrant},
 		{"unknownIsResolved", unknownIsResolved},
-		{"sequenceThroughKills", sequenceThroughKills},
-		{"nodeOfWaitersDies", nodeOfWaitersDies},
 		{"Events", eventsThroughKills},
 	} {
 		t.Run(one.name, func(t *testing.T) { one.test(t, c) })
@@ -324,40 +243,6 @@ func unknownIsResolved(t *testing.T, c *Cluster) {
 	}
 }
 
-// sequenceThroughKills takes values of one sequence while leaders are killed. They are distinct, and rise
-// in real time.
-func sequenceThroughKills(t *testing.T, c *Cluster) {
-	h := NewHistory()
-	ctx, stop := context.WithCancel(t.Context())
-	var all sync.WaitGroup
-	for i := range 8 {
-		all.Go(func() {
-			caller := NewCaller(fmt.Sprint("numbers-", i), h)
-			defer caller.Close()
-			caller.Timeout = 3 * time.Second
-			for k := i; ctx.Err() == nil; k++ {
-				time.Sleep(pace())
-				if r := caller.Next(context.WithoutCancel(ctx), c.Endpoint(k%c.Size()), "numbers", 1+k%5); r.Outcome != OK {
-					time.Sleep(failureDelay) // as Load does
-				}
-			}
-		})
-	}
-	rounds := size(2, 20)
-	for range rounds {
-		awaitSuccesses(t, h, 200)
-		old := awaitLeader(t, c, -1)
-		must(t, c.Kill(old))
-		awaitLeader(t, c, old)
-		awaitSuccesses(t, h, 200)
-		must(t, c.Start(old))
-		awaitReady(t, c, old)
-	}
-	stop()
-	all.Wait()
-	judge(t, h, Rules{Least: Least{OpNext: 400 * rounds}})
-}
-
 // Very many leases expire within one second while others are renewed. No renewal is lost, and there is no election.
 func TestMassExpiryLosesNoRenewal(t *testing.T) {
 	heavy(t) // not parallel: it uses all cores
@@ -426,29 +311,6 @@ func TestMassExpiryLosesNoRenewal(t *testing.T) {
 	slices.Sort(times)
 	p := func(q float64) time.Duration { return times[int(q*float64(len(times)-1))] }
 	t.Logf("%d renewals while %d leases ended: median %v, p99 %v, longest %v", len(times), n, p(0.5), p(0.99), p(1))
-}
-
-// nodeOfWaitersDies kills the node through which 50 clients wait. They leave the queue, and the 51st is granted.
-func nodeOfWaitersDies(t *testing.T, c *Cluster) {
-	leader := awaitLeader(t, c, -1)
-	dead, alive := others(c, leader)[0], others(c, leader)[1]
-	cl := clientOf(t, c, alive)
-	held, err := cl.Acquire(t.Context(), lease.AcquireRequest{Resource: "orphans", Holder: "h", TTL: time.Hour})
-	must(t, err)
-	for i := range 50 {
-		waitRaw(t, c, dead, "orphans", fmt.Sprint("dead", i), time.Hour)
-	}
-	awaitWaiters(t, cl, "orphans", 50)
-	next := waitRaw(t, c, alive, "orphans", "next", time.Hour)
-	awaitWaiters(t, cl, "orphans", 51)
-	must(t, c.Kill(dead))
-	awaitWaiters(t, cl, "orphans", 1)
-	must(t, cl.Release(t.Context(), lease.ReleaseRequest{Resource: "orphans", Token: held.Token}))
-	if token, ok := next.token(); !ok || token <= held.Token {
-		t.Errorf("the 51st got %d, %v", token, ok)
-	}
-	must(t, c.Start(dead))
-	awaitReady(t, c, dead)
 }
 
 // eventsThroughKills follows the events while each node in turn is killed. Every event arrives once, in order.

@@ -303,7 +303,7 @@ func testRemainingAfterAnElection(t *testing.T) {
 	}
 }
 
-// A lease expires without any traffic, and not early.
+// A lease expires without any traffic, not early, and at most a second late.
 func TestLeaseExpiresWithoutTraffic(t *testing.T) {
 	simulateInParallel(t, testLeaseExpiresWithoutTraffic)
 }
@@ -320,8 +320,8 @@ func testLeaseExpiresWithoutTraffic(t *testing.T) {
 		}
 		return true
 	})
-	if lived := time.Since(before); lived < time.Second {
-		t.Errorf("it lived %v", lived)
+	if lived := time.Since(before); lived < time.Second || lived > 2*time.Second {
+		t.Errorf("a lease with a TTL of 1s lived for %v, want 1s to 2s", lived)
 	}
 	// After that, no more entries are written.
 	index := n.machine.Info().Index
