@@ -40,11 +40,11 @@ type filesGuard struct {
 	dir string
 }
 
-func (g filesGuard) install(ctx context.Context, _ InstallOptions) (Report, error) {
+func (g filesGuard) install(ctx context.Context, _ InstallOptions) (Installation, error) {
 	if err := files.Install(g.dir); err != nil {
-		return Report{}, err
+		return Installation{}, err
 	}
-	return g.status(ctx)
+	return withoutTable(g.status(ctx))
 }
 
 func (g filesGuard) status(context.Context) (Report, error) {

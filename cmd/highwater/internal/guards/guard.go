@@ -64,7 +64,7 @@ type guard interface {
 // Only some guards implement these.
 type (
 	installer interface {
-		install(ctx context.Context, o InstallOptions) (Report, error)
+		install(ctx context.Context, o InstallOptions) (Installation, error)
 	}
 	uninstaller interface {
 		uninstall(ctx context.Context, table string, dropMarks bool) error

@@ -8,9 +8,6 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fence"
-	"github.com/highwater/highwater/fence/mysql"
-	"github.com/highwater/highwater/fence/postgres"
-	"github.com/highwater/highwater/fence/sqlite"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/printable"
 	"github.com/highwater/highwater/lease"
@@ -152,47 +149,42 @@ func (t Target) Plan(o InstallOptions) (string, error) {
 // HasWriters reports whether only certain roles of the target may present tokens.
 func (t Target) HasWriters() bool { return supports[privilegeReader](t) }
 
+// Installation is the result of [Target.Install].
+type Installation struct {
+	Report
+	Mode fence.Mode // in which the table was left, or "" if the installation had none
+}
+
 // Install installs, upgrades or reconfigures the guard.
-func (t Target) Install(ctx context.Context, o InstallOptions) (Report, error) {
+func (t Target) Install(ctx context.Context, o InstallOptions) (Installation, error) {
 	if !supports[installer](t) {
-		return Report{}, hint.With(t.unsupported("install"), "a proxy guards a service: see highwater fence proxy --help")
+		return Installation{}, hint.With(t.unsupported("install"), "a proxy guards a service: see highwater fence proxy --help")
 	}
 	if o.NoTransaction {
-		return Report{}, lease.BadRequest("no-transaction", "requires --print")
+		return Installation{}, lease.BadRequest("no-transaction", "requires --print")
 	}
 	if err := o.check(t.kind); err != nil {
-		return Report{}, err
+		return Installation{}, err
 	}
 	if t.kind.checkOptions != nil {
 		if err := t.kind.checkOptions(o); err != nil {
-			return Report{}, err
+			return Installation{}, err
 		}
 	}
-	return use(ctx, t, func(g installer) (Report, error) { return g.install(ctx, o) })
+	return use(ctx, t, func(g installer) (Installation, error) { return g.install(ctx, o) })
 }
 
-// InstalledMode returns the mode in which an installation has left its table, or "" if it had none.
-func (r Report) InstalledMode() fence.Mode {
-	var installed string
-	modes := map[string]fence.Mode{}
-	switch got := r.Value.(type) {
-	case postgres.Inspection:
-		installed = got.Installed
-		for _, t := range got.Tables {
-			modes[t.Name] = t.Mode
-		}
-	case mysql.Inspection:
-		installed = got.Installed
-		for _, t := range got.Tables {
-			modes[t.Name] = t.Mode
-		}
-	case sqlite.Inspection:
-		installed = got.Installed
-		for _, t := range got.Tables {
-			modes[t.Name] = t.Mode
+// withoutTable is the installation of a guard that has no tables.
+func withoutTable(r Report, err error) (Installation, error) { return Installation{Report: r}, err }
+
+// modeOf returns the mode of the named table, or "" if there is no such table.
+func modeOf[T any](name string, tables []T, describe func(T) (string, fence.Mode)) fence.Mode {
+	for _, table := range tables {
+		if its, mode := describe(table); its == name {
+			return mode
 		}
 	}
-	return modes[installed]
+	return ""
 }
 
 // withReconfiguration prints which options an installation has changed and kept, after the rest of its text.

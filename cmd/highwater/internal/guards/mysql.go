@@ -55,7 +55,7 @@ var mysqlKind = kind{
 
 type mysqlGuard struct{ db *sql.DB }
 
-func (g mysqlGuard) install(ctx context.Context, o InstallOptions) (Report, error) {
+func (g mysqlGuard) install(ctx context.Context, o InstallOptions) (Installation, error) {
 	before := g.privileges(ctx)
 	got, err := mysql.Install(ctx, g.db, mysql.InstallOptions(o.tableOptions()))
 	for _, lost := range before.without(mysqlPrivileges(got)) {
@@ -63,7 +63,8 @@ func (g mysqlGuard) install(ctx context.Context, o InstallOptions) (Report, erro
 		got.Findings = append(got.Findings, lost)
 	}
 	text := withReconfiguration(got.Reconfiguration, func(w io.Writer) { mysqlInstalled(w, got) })
-	return Report{got.Level, got.Findings, got, text}, err
+	mode := modeOf(got.Installed, got.Tables, func(t mysql.Table) (string, fence.Mode) { return t.Name, t.Mode })
+	return Installation{Report{got.Level, got.Findings, got, text}, mode}, err
 }
 
 func (g mysqlGuard) status(ctx context.Context) (Report, error) {

@@ -64,9 +64,10 @@ type postgresGuard struct {
 	pool *sql.DB // for a trace; it connects on first use
 }
 
-func (g postgresGuard) install(ctx context.Context, o InstallOptions) (Report, error) {
+func (g postgresGuard) install(ctx context.Context, o InstallOptions) (Installation, error) {
 	got, err := postgres.Install(ctx, g.conn, postgres.InstallOptions(o.tableOptions()))
-	return postgresInstalled(got), err
+	mode := modeOf(got.Installed, got.Tables, func(t postgres.Table) (string, fence.Mode) { return t.Name, t.Mode })
+	return Installation{postgresInstalled(got), mode}, err
 }
 
 func (g postgresGuard) status(ctx context.Context) (Report, error) {

@@ -52,8 +52,8 @@ var redisKind = kind{
 
 type redisGuard struct{ rdb *goredis.Client }
 
-func (g redisGuard) install(ctx context.Context, _ InstallOptions) (Report, error) {
-	return redisReport(redis.Install(ctx, g.rdb))
+func (g redisGuard) install(ctx context.Context, _ InstallOptions) (Installation, error) {
+	return withoutTable(redisReport(redis.Install(ctx, g.rdb)))
 }
 
 func (g redisGuard) status(ctx context.Context) (Report, error) { return g.verify(ctx) }

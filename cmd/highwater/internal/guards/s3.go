@@ -34,11 +34,11 @@ type s3Guard struct {
 	store *s3.Store
 }
 
-func (g s3Guard) install(ctx context.Context, _ InstallOptions) (Report, error) {
+func (g s3Guard) install(ctx context.Context, _ InstallOptions) (Installation, error) {
 	if err := g.store.Install(ctx); err != nil {
-		return Report{}, err
+		return Installation{}, err
 	}
-	return g.status(ctx)
+	return withoutTable(g.status(ctx))
 }
 
 func (g s3Guard) status(ctx context.Context) (Report, error) {

@@ -51,10 +51,11 @@ type sqliteGuard struct {
 	file string
 }
 
-func (g sqliteGuard) install(ctx context.Context, o InstallOptions) (Report, error) {
+func (g sqliteGuard) install(ctx context.Context, o InstallOptions) (Installation, error) {
 	got, err := sqlite.Install(ctx, g.db, sqliteOptions(o))
 	text := withReconfiguration(got.Reconfiguration, func(w io.Writer) { sqliteInstalled(w, got) })
-	return Report{got.Level, got.Findings, got, text}, err
+	mode := modeOf(got.Installed, got.Tables, func(t sqlite.Table) (string, fence.Mode) { return t.Name, t.Mode })
+	return Installation{Report{got.Level, got.Findings, got, text}, mode}, err
 }
 
 func (g sqliteGuard) status(ctx context.Context) (Report, error) {
