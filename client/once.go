@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"time"
 
@@ -56,30 +55,32 @@ func checkRunOnce(r lease.AcquireRequest) error {
 
 // holdUnlessDone returns a lease under which the run has no record, or nil and no error if it has one.
 func (c *Client) holdUnlessDone(ctx context.Context, r lease.AcquireRequest, record string, limit waitLimit) (*Held, error) {
-	if _, done, err := once.Find(ctx, c, record); done || err != nil && !once.IsOutage(err) {
-		return nil, err
+	check := func() error {
+		if _, done, err := once.Find(ctx, c, record); !done {
+			return err
+		}
+		return once.ErrSucceeded
 	}
-	for {
+	var held *Held
+	err := once.TakeTurn(check, func() (again bool, err error) {
 		r.Wait = limit.left()
-		held, err := c.Hold(ctx, r)
-		if errors.Is(err, lease.ErrLeaseHeld) { // the holder may be a later run
-			if _, done, _ := once.Find(ctx, c, record); done {
-				return nil, nil
-			}
+		if held, err = c.Hold(ctx, r); err != nil {
+			return false, err
 		}
-		if err != nil {
-			return nil, err
-		}
-		_, done, err := once.Find(ctx, c, record)
-		if err == nil && !done {
+		if err = check(); err == nil {
 			if held.Context().Err() == nil {
-				return held, nil
+				return false, nil
 			}
 			err = endedUnused(context.Cause(held.Context()))
 		}
 		_ = held.Close() // otherwise it expires
-		if !once.IsOutage(err) || ctx.Err() != nil || limit.left() == 0 {
-			return nil, err
-		}
+		return once.IsOutage(err) && ctx.Err() == nil && limit.left() > 0, err
+	})
+	switch err {
+	case nil:
+		return held, nil
+	case once.ErrSucceeded:
+		return nil, nil
 	}
+	return nil, err
 }
