@@ -216,11 +216,5 @@
         <module>spring-applications</module>
       </modules>
     </profile>
-    <profile>
-      <id>comparison</id>
-      <modules>
-        <module>../../test/bench/workers/java</module>
-      </modules>
-    </profile>
   </profiles>
 </project>

@@ -23,12 +23,10 @@ type benchmark struct {
 var sections = map[string]func(*benchmark, context.Context) error{
 	"throughput": (*benchmark).throughput,
 	"clients":    (*benchmark).clients,
-	"java":       (*benchmark).java,
 	"costs":      (*benchmark).costs,
 	"memory":     (*benchmark).memory,
 	"failover":   (*benchmark).failover,
 	"latency":    (*benchmark).latency,
-	"overload":   (*benchmark).overload,
 }
 
 // Run is called by kong. A section that fails does not prevent the later ones.

@@ -44,12 +44,12 @@ func (b *benchmark) clients(ctx context.Context) error {
 	compiled := filepath.Join(b.work, "typescript", workersDir, "hold.js")
 	ours := contender{name: "Highwater", service: &system.Highwater{Binary: b.Highwater}}
 	ours.workers = map[string]system.Worker{
-		"Python":                   append(b.pythonWorker("hold.py"), "highwater"),
+		"Python":                   b.pythonWorker("highwater"),
 		"TypeScript":               {node, compiled, "default"},
 		"TypeScript without fetch": {node, compiled, "no-fetch"},
 	}
 	peer := b.systems()["zookeeper"]
-	peer.workers = map[string]system.Worker{"Python": append(b.pythonWorker("hold.py"), "kazoo")}
+	peer.workers = map[string]system.Worker{"Python": b.pythonWorker("kazoo")}
 	contenders, reference := b.choose(map[string]contender{"go-client": ours, "highwater": ours, "zookeeper": peer})
 	if len(contenders) == 0 {
 		return errors.New("--systems must include highwater or zookeeper")
@@ -57,10 +57,10 @@ func (b *benchmark) clients(ctx context.Context) error {
 	return b.compare(ctx, "Hold and release, cycles/s", grid{clientRows, contenders}, reference)
 }
 
-// pythonWorker returns the command that runs a script with the checkout's client.
-func (b *benchmark) pythonWorker(script string) []string {
+// pythonWorker returns the command that measures a library, which is kazoo or the checkout's client.
+func (b *benchmark) pythonWorker(library string) []string {
 	source := "PYTHONPATH=" + filepath.Join(b.Checkout, "clients/python/src")
-	return []string{"env", source, python, "-B", filepath.Join(b.Checkout, workersDir, script)}
+	return []string{"env", source, python, "-B", filepath.Join(b.Checkout, workersDir, "hold.py"), library}
 }
 
 func (b *benchmark) findPython(ctx context.Context) (string, error) {

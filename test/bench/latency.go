@@ -48,7 +48,7 @@ func (b *benchmark) latency(ctx context.Context) error {
 
 func (b *benchmark) measureLatency(ctx context.Context, roundTrip time.Duration) ([]string, error) {
 	service := &system.Highwater{Binary: b.Highwater, GoClient: true, TLS: true}
-	cluster, err := system.StartDelayed(ctx, service, 3, b.work, system.Delays{RoundTrip: roundTrip})
+	cluster, err := system.StartDelayed(ctx, service, 3, b.work, roundTrip)
 	if err != nil {
 		return nil, err
 	}

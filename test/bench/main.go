@@ -42,12 +42,10 @@ func main() {
 	err := kong.Parse(new(commands), kong.Name("scripts/compare"), kong.Description(description),
 		kong.BindTo(ctx, (*context.Context)(nil)),
 		kong.Vars{
-			"sections":  "throughput, clients, costs, memory, failover, java, latency, overload",
-			"systems":   "go-client,highwater,etcd,zookeeper",
-			"rows":      strings.Join(rowIDs(allRows), ", "),
-			"inputs":    "backlog,holders,flood,crowd",
-			"languages": "go,python,typescript,java",
-			"release":   testbin.Latest(),
+			"sections": "throughput, clients, costs, memory, failover, latency",
+			"systems":  "go-client,highwater,etcd,zookeeper",
+			"rows":     strings.Join(rowIDs(allRows), ", "),
+			"release":  testbin.Latest(),
 		},
 	).Run()
 	switch {

@@ -130,18 +130,6 @@ func TestPythonAndTypeScriptAreMeasured(t *testing.T) {
 		"| TypeScript, useFetch: false, 1 task | # | – |", "| TypeScript, useFetch: false, 64 tasks | # | – |")
 }
 
-func TestJavaIsMeasuredAgainstCurator(t *testing.T) {
-	expectRows(t, "java", "| Java, 1 thread | # | # |\n| Java, 64 threads on one client | # | # |")
-}
-
-func TestOverloadMeasuresEveryClient(t *testing.T) {
-	expectRows(t, "overload --inputs backlog --slow-time 2s",
-		"| go | # |", "| python | # |", "| typescript | # |", "| java | # |", "| etcd | # |", "| zookeeper | # |")
-	expectRows(t, "overload --inputs holders --slow-time 1s",
-		"| go | 0 | # |", "| python | 0 | # |", "| typescript | 0 | # |", "| java | 0 | # |")
-	expectRows(t, "overload --inputs flood,crowd --languages go --slow-time 8s", "| go | 0 | # |", "| go | # |")
-}
-
 func TestInterruptCleansUp(t *testing.T) {
 	cmd := command(t, "throughput --systems highwater --warm-up 5m")
 	stderr, err := cmd.StderrPipe()

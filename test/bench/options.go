@@ -27,10 +27,6 @@ type options struct {
 
 	LongRoundTrips []time.Duration `default:"30ms,75ms,150ms" help:"latency: round trips between the nodes."`
 
-	Inputs    []string      `enum:"${inputs}" default:"${inputs}" help:"overload: kinds of trouble."`
-	Languages []string      `enum:"${languages}" default:"${languages}" help:"overload: Highwater's clients."`
-	SlowTime  time.Duration `default:"20s" help:"overload: how long the disks are slow."`
-
 	Highwater      string `type:"path" placeholder:"FILE" help:"Binary to measure. Default: build the checkout."`
 	Baseline       string `type:"path" placeholder:"FILE" help:"Baseline binary. Default: build --baseline-commit."`
 	BaselineCommit string `default:"${release}" placeholder:"COMMIT" help:"Default: ${release}, the last release."`
@@ -59,7 +55,6 @@ func (o *options) Validate() error {
 	return errors.Join(
 		positive("duration", o.Duration), positive("repeats", o.Repeats), positive("warm-up", o.WarmUp),
 		positive("churn", o.Churn), positive("leases", o.Leases[0]), positive("load-time", o.LoadTime),
-		positive("slow-time", o.SlowTime),
 	)
 }
 
@@ -72,19 +67,9 @@ func positive[T int | ~int64](flag string, value T) error {
 
 func (o *options) runs(section string) bool { return slices.Contains(o.Sections, section) }
 
-// uses reports whether a section that runs needs the client in a language.
-func (o *options) uses(language string) bool {
-	section := "clients"
-	if language == "java" {
-		section = "java"
-	}
-	return o.runs(section) || o.runs("overload") && slices.Contains(o.Languages, language)
-}
-
 // compares reports whether a section that runs will measure the system.
 func (o *options) compares(system string) bool {
 	offered := o.runs("throughput") || o.runs("failover") || o.runs("memory") && system == "baseline" ||
-		(o.runs("clients") || o.runs("java")) && system == "zookeeper" ||
-		o.runs("overload") && slices.Contains(o.Inputs, "backlog") && system != "baseline"
+		o.runs("clients") && system == "zookeeper"
 	return offered && slices.Contains(o.Systems, system)
 }

@@ -25,9 +25,8 @@ func (b *benchmark) preparePrograms(ctx context.Context, setup *table.Table) err
 	}{
 		{"ZooKeeper", b.compares("zookeeper"), b.findZooKeeper},
 		{"kazoo", b.runs("clients") && b.compares("zookeeper"), b.findKazoo},
-		{"Python", b.uses("python"), b.findPython},
-		{"Node.js", b.uses("typescript"), b.buildTypeScript},
-		{"Java clients", b.uses("java"), b.buildJava},
+		{"Python", b.runs("clients"), b.findPython},
+		{"Node.js", b.runs("clients"), b.buildTypeScript},
 		{"etcd", b.compares("etcd"), b.buildEtcd},
 		{"Highwater", true, b.buildHighwater},
 		{"Baseline", b.compares("baseline"), b.buildBaseline},

@@ -6,9 +6,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"os/exec"
-	"path/filepath"
-	"runtime"
 	"testing"
 	"time"
 )
@@ -40,28 +37,6 @@ func TestStreamArrivesIntactAfterAHandshakeAtFullBandwidth(t *testing.T) {
 	}
 	if rest, err := io.ReadAll(conn); err != nil || !bytes.Equal(append(first, rest...), sent) {
 		t.Errorf("got %d bytes that differ from the %d sent, %v", len(rest)+1, len(sent), err)
-	}
-}
-
-func TestFsyncOfAChildIsDelayed(t *testing.T) {
-	const delay = 300 * time.Millisecond
-	runtime.LockOSThread() // the thread exits with the test
-	calls, err := InterceptFsync()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer calls.Close()
-	server, err := StartFsync(calls, delay)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer server.Close()
-	for _, call := range []string{"fsync", "fdatasync"} {
-		began := time.Now()
-		output, err := exec.Command("dd", "count=0", "of="+filepath.Join(t.TempDir(), "file"), "conv="+call).CombinedOutput()
-		if took := time.Since(began); err != nil || took < delay {
-			t.Errorf("%s took %v: %v\n%s", call, took, err, output)
-		}
 	}
 }
 

@@ -9,30 +9,17 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
-	"sync/atomic"
 	"syscall"
 	"time"
 )
 
-// The first argument of a process that serves a delay.
-const (
-	proxyRole = "delay-network"
-	fsyncRole = "delay-fsync"
-)
+// proxyRole is the first argument of the process that serves the delay.
+const proxyRole = "delay-network"
 
 // Main does not return if this package started the process. A program that starts delays must call it first.
 func Main() {
-	if len(os.Args) < 2 {
-		return
-	}
-	switch os.Args[1] {
-	case proxyRole:
+	if len(os.Args) > 1 && os.Args[1] == proxyRole {
 		log.Fatal("proxy: ", runProxy(os.Args[2:]))
-	case fsyncRole:
-		runtime.GOMAXPROCS(ConcurrentFsyncs + 1) // no thread waits for the scheduler after a system call
-		var d atomic.Int64
-		go func() { log.Fatal("delaying fsync: ", ServeFsync(inherited(0), &d)) }()
-		log.Fatal("delaying fsync: ", readDelays(func(next time.Duration) { d.Store(int64(next)) }))
 	}
 }
 
@@ -89,7 +76,7 @@ func start(cmd *exec.Cmd, d time.Duration) (Process, error) {
 	if err := cmd.Start(); err != nil {
 		return Process{}, err
 	}
-	// If permitted, it runs ahead of the nodes: a network or a disk does not wait for a core.
+	// If permitted, it runs ahead of the nodes: a network does not wait for a core.
 	_ = syscall.Setpriority(syscall.PRIO_PGRP, cmd.Process.Pid, -15)
 	p := Process{cmd, stdin, stdout}
 	if err := p.Set(d); err != nil {
@@ -103,11 +90,6 @@ func start(cmd *exec.Cmd, d time.Duration) (Process, error) {
 func (p Process) Close() {
 	_ = p.cmd.Process.Kill()
 	_ = p.cmd.Wait()
-}
-
-// StartFsync starts the process that serves the file from [InterceptFsync].
-func StartFsync(calls *os.File, d time.Duration) (Process, error) {
-	return start(command([]*os.File{calls}, fsyncRole), d)
 }
 
 // Network is a process that runs a [Proxy] in front of several addresses.

@@ -1,6 +1,6 @@
-// Package delay slows down a cluster's network and disks without privileges. It requires Linux 5.19.
+// Package delay slows down a cluster's network without privileges.
 //
-// The delays are served by processes of their own, because the load generator's goroutines would postpone them.
+// The delay is served by a process of its own, because the load generator's goroutines would postpone it.
 package delay
 
 import (

@@ -32,27 +32,28 @@ type status struct {
 
 // Cluster is a set of running nodes.
 type Cluster struct {
-	service  Service
-	dir      string
-	nodes    []*Node
-	balancer *Node // nil until a placement needs it
-	delays   Delays
-	network  *delay.Network // nil on plain loopback
-	term     int            // up to which elections were counted
+	service   Service
+	dir       string
+	nodes     []*Node
+	balancer  *Node // nil until a placement needs it
+	roundTrip time.Duration
+	network   *delay.Network // nil on plain loopback
+	term      int            // up to which elections were counted
 }
 
 // Start returns a ready cluster whose files are in a new directory under parent.
 func Start(ctx context.Context, service Service, size int, parent string) (*Cluster, error) {
-	return StartDelayed(ctx, service, size, parent, Delays{})
+	return StartDelayed(ctx, service, size, parent, 0)
 }
 
-// StartDelayed is like [Start], with a slower network or disk. The program must have called [delay.Main].
-func StartDelayed(ctx context.Context, service Service, size int, parent string, delays Delays) (*Cluster, error) {
+// StartDelayed is like [Start], with a round trip between any two nodes. Clients are not delayed.
+// The program must have called [delay.Main].
+func StartDelayed(ctx context.Context, service Service, size int, parent string, roundTrip time.Duration) (*Cluster, error) {
 	dir, err := os.MkdirTemp(parent, "cluster-")
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{service: service, dir: dir, delays: delays}
+	c := &Cluster{service: service, dir: dir, roundTrip: roundTrip}
 	if err := c.start(ctx, size); err != nil {
 		c.Close()
 		return nil, err
@@ -68,7 +69,7 @@ func (c *Cluster) start(ctx context.Context, size int) (err error) {
 		}
 		c.nodes = append(c.nodes, n)
 	}
-	if err := c.applyDelays(); err != nil {
+	if err := c.delayNetwork(); err != nil {
 		return err
 	}
 	if err := c.service.configure(ctx, c.dir, c.nodes); err != nil {

@@ -28,8 +28,6 @@ type Highwater struct {
 	TLS      bool // on both ports
 	APIKeys  bool
 	Audit    bool
-	Memory   string // GOMEMLIMIT
-	Flags    []string
 
 	tlsConfig *tls.Config
 	apiKey    string
@@ -48,10 +46,6 @@ func (h *Highwater) configure(ctx context.Context, dir string, nodes []*Node) er
 		n.command = []string{
 			h.Binary, "serve", "--node-id", n.name(), "--data-dir", n.dir,
 			"--http-addr", n.addr, "--cluster-addr", n.peerAddr, "--initial-cluster", initialCluster(nodes, ""),
-		}
-		n.command = append(n.command, h.Flags...)
-		if h.Memory != "" {
-			n.command = append([]string{"env", "GOMEMLIMIT=" + h.Memory}, n.command...)
 		}
 		if h.Audit {
 			n.command = append(n.command, "--audit-log", n.dir+".audit")

@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/highwater/highwater/internal/freeport"
-	"github.com/highwater/highwater/test/bench/delay"
 )
 
 // Node is one server process.
@@ -26,8 +25,6 @@ type Node struct {
 	advertised string // where the other nodes reach peerAddr
 	voteAddr   string // ZooKeeper elects on a port of its own
 	command    []string
-	fsyncDelay time.Duration
-	disk       delay.Process // serves fsyncDelay
 	process    *os.Process
 	exited     chan struct{}
 }
@@ -56,22 +53,14 @@ func (n *Node) start() error {
 	cmd := exec.Command(n.command[0], n.command[1:]...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = filepath.Dir(n.dir), environment(), log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	started, exited := make(chan error), make(chan struct{})
-	go func() {
-		defer close(exited)
-		stop, err := n.delayFsync()
-		if err == nil {
-			defer stop()
-			err = cmd.Start()
-		}
-		started <- err
-		if err == nil {
-			_ = cmd.Wait()
-		}
-	}()
-	if err := <-started; err != nil {
+	if err := cmd.Start(); err != nil {
 		return err
 	}
+	exited := make(chan struct{})
+	go func() {
+		defer close(exited)
+		_ = cmd.Wait()
+	}()
 	n.process, n.exited = cmd.Process, exited
 	return nil
 }

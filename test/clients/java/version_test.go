@@ -7,14 +7,13 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/version"
 )
 
 func TestMavenModulesCarryTheProjectsVersion(t *testing.T) {
 	modules, err := filepath.Glob(libraries + "/*/pom.xml")
 	must(t, err)
-	for _, file := range append(modules, libraries+"/pom.xml", testkit.Path("test/bench/workers/java/pom.xml")) {
+	for _, file := range append(modules, libraries+"/pom.xml") {
 		text, err := os.ReadFile(file)
 		must(t, err)
 		var pom struct {
