@@ -136,6 +136,39 @@ func TestStageContinuesAfterAFailedTestAndThenFails(t *testing.T) {
 	}
 }
 
+// This runs the real go test, which passes if only the parent of a subtest matches.
+func TestStageFailsIfAPartOfItsPatternMatchesNoTest(t *testing.T) {
+	s := newStagesSandbox(t)
+	s.write("blocks/blocks_test.go", `package blocks
+
+import "testing"
+
+func TestBlocks(t *testing.T) {
+	t.Run("go", func(t *testing.T) {
+		t.Run("sweep/mysql", func(*testing.T) {})
+		t.Run("generated/sqlite", func(*testing.T) {})
+	})
+}
+
+func TestSwap(*testing.T) {}
+`)
+	s.write("empty/empty_test.go", "package empty\n")
+	for args, unmatched := range map[string]string{
+		"./blocks -run 'Blocks/./sweep/mysql|^TestSwap$'": "",
+		"./blocks -run 'Blocks/./sweep/sqlite|Swap'":      "Blocks/./sweep/sqlite",
+		"./blocks -run 'Blocks/./sweep/mysql|Swapped'":    "Swapped",
+		"./blocks -run=Swap/.":                            "Swap/.",
+		"./empty":                                         ".",
+	} {
+		s.replaceStages("go_test . "+args, "")
+		printed, err := s.testAll("repo")
+		named := strings.Contains(printed, "no test ran that matches: "+unmatched+"\n")
+		if fails := unmatched != ""; (err != nil) != fails || named != fails {
+			t.Errorf("a stage with go_test . %s returned %v, want %q unmatched:\n%s", args, err, unmatched, printed)
+		}
+	}
+}
+
 // This runs the real go test, with this checkout's test kit.
 func TestCIRunsEachTestOnceInEachSize(t *testing.T) {
 	s := newStagesSandbox(t)
