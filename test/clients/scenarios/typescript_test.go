@@ -20,20 +20,21 @@ func TestTypeScriptHoldsLeasesAndFencesWrites(t *testing.T) {
 	t.Parallel()
 	node := startCluster(t, 1).via(0)
 	for _, file := range []string{
-		"client", "retries", "overload", "events", "tls", "waits", "network", "testing", "postgres", "counter",
-		"copies", "patterns",
+		"client.test.js", "retries.test.js", "overload.test.js", "events.test.js", "tls.test.js", "waits.test.js",
+		"network.test.js", "testing.test.js", "postgres.test.js", "counter.test.js", "copies.test.js", "patterns.test.js",
 	} {
-		t.Run(file, func(t *testing.T) {
+		name := strings.TrimSuffix(file, ".test.js")
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			script := nodeScript(t, file+".test.js")
+			script := nodeScript(t, file)
 			env, input := []string{node}, typeScriptPage
-			if file == "patterns" {
+			if name == "patterns" {
 				input = testkit.Path("clients/typescript/recipes.md")
-			} else if file == "retries" {
+			} else if name == "retries" {
 				input = testkit.Path("clients/testdata/retries.json")
-			} else if file == "counter" || file == "copies" {
+			} else if name == "counter" || name == "copies" {
 				env = append(env, guardedPostgres(t))
-			} else if file == "postgres" {
+			} else if name == "postgres" {
 				setting := guardedPostgres(t)
 				env = append(env, setting, "PGBOUNCER_URL="+pooled(t, strings.TrimPrefix(setting, "POSTGRES_URL=")))
 			}
