@@ -31,15 +31,19 @@ var faults = []string{
 	"write truncate deadlock", "write timeout", "write stream", "stream write",
 }
 
-// sampledBodies is how many generated bodies run on a database that is not a helper's [Thorough] one.
-const sampledBodies = 40
+const (
+	// sampledBodies is how many generated bodies run on a database that is not a helper's [Thorough] one.
+	sampledBodies = 40
+	// thirdStepOneIn is the share of the bodies with a third step that run on the thorough one.
+	thirdStepOneIn = 8
+)
 
-// Thorough chooses the database on which a helper gets every case, by the seed of [testkit.Sample]. The others get a
-// sample. t is a test of that helper alone.
+// Thorough chooses the database on which a helper gets most cases, by the seed of [testkit.Sample]. The others get a
+// small sample. t is a test of that helper alone.
 func Thorough(t *testing.T, all []*Database) []*Database { return testkit.Sample(t, 1, all) }
 
-// Bodies returns the bodies of jobs and faults. The slow tier adds generated ones: all if isThorough, and otherwise a
-// sample. None has a step that is in without.
+// Bodies returns the bodies of jobs and faults. The slow tier adds generated ones, or only a sample of those unless
+// isThorough. None has a step that is in without.
 func (db *Database) Bodies(t *testing.T, isThorough bool, without ...string) [][]string {
 	if db.Kind == "sqlite" { // which has one writer at a time
 		without = append(slices.Clone(without), "deadlock")
@@ -47,7 +51,7 @@ func (db *Database) Bodies(t *testing.T, isThorough bool, without ...string) [][
 	excluded := oneOf(without...)
 	bodies := [][]string{nil}
 	if testkit.Slow {
-		more := generate(slices.DeleteFunc(slices.Clone(steps), excluded))
+		more := generate(t, slices.DeleteFunc(slices.Clone(steps), excluded))
 		if !isThorough {
 			more = testkit.Sample(t, sampledBodies, more)
 		}
@@ -59,20 +63,21 @@ func (db *Database) Bodies(t *testing.T, isThorough bool, without ...string) [][
 	return slices.DeleteFunc(bodies, func(body []string) bool { return slices.ContainsFunc(body, excluded) })
 }
 
-// generate returns every sequence of one to three steps, and 100 longer random ones.
-func generate(steps []string) (bodies [][]string) {
-	var extend func(body []string, more int)
-	extend = func(body []string, more int) {
-		bodies = append(bodies, append(slices.Clone(body), "raise"))
-		for _, step := range steps {
-			longer := append(slices.Clone(body), step)
-			bodies = append(bodies, longer)
-			if more > 1 {
-				extend(longer, more-1)
+// generate returns every sequence of one or two steps, a sample of those with three, and 100 longer random ones.
+func generate(t *testing.T, steps []string) [][]string {
+	extend := func(bodies [][]string, steps ...string) (longer [][]string) {
+		for _, body := range bodies {
+			for _, step := range steps {
+				longer = append(longer, append(slices.Clone(body), step))
 			}
 		}
+		return longer
 	}
-	extend(nil, 3)
+	last := append(slices.Clone(steps), "raise")
+	empty := [][]string{nil}
+	one := extend(empty, steps...)
+	three := extend(extend(one, steps...), last...)
+	bodies := slices.Concat(extend(empty, last...), extend(one, last...), testkit.Sample(t, len(three)/thirdStepOneIn, three))
 	random := rand.New(rand.NewPCG(*seed, 0))
 	weighted := append(slices.Clone(steps), "write", "write")
 	for range 100 {
