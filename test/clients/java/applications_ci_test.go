@@ -13,7 +13,7 @@ import (
 // In the slow tier, the comparison with the latest release runs these applications.
 func TestSpringApplicationsKeepTheirBehaviour(t *testing.T) {
 	testkit.Requires(t, "mvn")
-	compileApplications(t, libraries, "boot3")
+	compileApplications(t, libraries, "boot4")
 	env := append(applicationsOnPostgres(t), endpoints(clustertest.Single(t)))
-	compareApplications(t, "boot3", env, strings.Fields(*springSeeds))
+	compareApplications(t, "boot4", env, strings.Fields(*springSeeds))
 }

@@ -22,14 +22,15 @@ CREATE INDEX tags_by_account ON tags (account_id);`
 // compiled has the arguments of the calls of compileApplications that have succeeded.
 var compiled = map[[2]string]bool{}
 
-// compileApplications builds for "boot3" or "boot4". The latter needs the former, which compiles the libraries. The
-// directory is that of the parent pom.xml.
+// compileApplications builds for "boot3" or "boot4". The directory is that of the parent pom.xml.
 func compileApplications(t *testing.T, directory, boot string) {
 	if compiled[[2]string{directory, boot}] {
 		return
 	}
 	profiles := "-Papplications"
 	if boot == "boot4" {
+		// That profile takes the libraries as they were compiled for Boot 3.5, as users do.
+		run(t, []string{shortLivedJVM}, "mvn", "-B", "-q", "-f", directory+"/pom.xml", "compile")
 		profiles += ",boot4"
 	}
 	run(t, []string{shortLivedJVM}, "mvn", "-B", "-q", "-f", directory+"/pom.xml", profiles, "compile")

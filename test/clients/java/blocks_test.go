@@ -27,8 +27,8 @@ func TestBlocksReportWhatWasSaved(t *testing.T) {
 // startBlocks starts the program that runs the blocks of each helper.
 func startBlocks(t *testing.T, endpoint string) *blocktest.Runner {
 	testkit.Requires(t, "mvn")
-	compileApplications(t, libraries, "boot3")
-	return blocktest.Start(t, "env", shortLivedJVM, "java", "-cp", classPath(t, libraries, "boot3"), "applications.Blocks", endpoint)
+	compileApplications(t, libraries, "boot4")
+	return blocktest.Start(t, "env", shortLivedJVM, "java", "-cp", classPath(t, libraries, "boot4"), "applications.Blocks", endpoint)
 }
 
 // driversOf returns the names that blocksURL accepts for a database, the usual one first.

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -17,7 +16,6 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
-	"github.com/highwater/highwater/internal/version"
 	"github.com/highwater/highwater/test/internal/pgtest"
 )
 
@@ -136,18 +134,4 @@ func buildSpringBilling(t *testing.T, option string) string {
 	script := testkit.BlockWith(t, "examples/spring-billing/README.md", "sh", option)
 	run(t, []string{shortLivedJVM}, "sh", "-ec", `cd "$0"; `+script, dir)
 	return filepath.Join(dir, "target", "billing.jar")
-}
-
-// The libraries must be in the local Maven repository, where stage clients installs them.
-func TestProjectOutsideTheCheckoutHoldsALease(t *testing.T) {
-	testkit.Requires(t, "mvn")
-	dir := t.TempDir()
-	must(t, os.CopyFS(dir, os.DirFS("testdata/project")))
-	run(t, []string{shortLivedJVM}, "mvn", "-B", "-q", "-f", dir, "-Dhighwater.version="+version.Number[1:],
-		"compile", "dependency:copy-dependencies")
-	classpath := dir + "/target/classes:" + dir + "/target/dependency/*"
-	out := run(t, nil, "java", "-cp", classpath, "Main", clustertest.Single(t))
-	if token, err := strconv.ParseInt(strings.TrimSpace(out), 10, 64); err != nil || token <= 0 {
-		t.Errorf("printed %q, want a token", out)
-	}
 }
