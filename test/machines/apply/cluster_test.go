@@ -184,12 +184,11 @@ func (c *cluster) revoke(names ...string) {
 	}
 }
 
-// hold starts an application that takes a lease, with further flags for highwater lock. The end of the test checks that
-// it still has the same lease, unless release has done that and stopped it.
-func (c *cluster) hold(key string, flags ...string) (release func()) {
+// hold starts an application that takes a lease. The end of the test checks that it still has the same lease, unless
+// release has done that and stopped it.
+func (c *cluster) hold(key string) (release func()) {
 	c.t.Helper()
-	holder := testkit.Start(c.t, c.script("HIGHWATER_API_KEY="+key+" exec highwater lock held --ttl 1m "+strings.Join(flags, " ")+
-		" -- sh -c 'echo holding; exec sleep 3600'"))
+	holder := testkit.Start(c.t, c.script("HIGHWATER_API_KEY="+key+" exec highwater lock held --ttl 1m -- sh -c 'echo holding; exec sleep 3600'"))
 	holder.AwaitOutput(c.t, "holding", 1)
 	token := func() string { return c.sh(`highwater get held --json | grep -oE '"token":[0-9]+'`) }
 	first := token()

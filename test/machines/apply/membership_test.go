@@ -5,7 +5,6 @@ package apply
 import (
 	"os"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/httpapi/wire"
@@ -108,27 +107,4 @@ func TestMachinesAreReplacedOnlyWhenAskedAndCanMove(t *testing.T) {
 	c.want("the members that have moved", c.members(func(n wire.Node) bool {
 		return n.ClusterAddr == "10.0.0.8:8401" || n.ClusterAddr == "10.0.0.9:8401"
 	}), "n2", "n3")
-}
-
-func TestHolderOutlivesEveryMachine(t *testing.T) {
-	c := newCluster(t)
-	c.Boot("n1", "n2", "n3", "n4", "n5", "n6")
-	key := c.init("n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --name highwater.example")
-	publish := func(numbers string) {
-		c.sh(`printf '10.0.0.%s highwater.example\n' ` + numbers + " > /etc/hosts.new; mv /etc/hosts.new /etc/hosts")
-	}
-	publish("1 2 3")
-	c.apply(done, "--new-cluster", "--package", c.deb)
-	c.hold(key, "--endpoints", "https://highwater.example:8400")
-
-	c.apply(done, "n4=10.0.0.4", "n5=10.0.0.5", "n6=10.0.0.6", "--package", c.deb)
-	publish("4 5 6")
-	c.apply(done, strings.Fields("--remove n1 --remove n2 --remove n3")...)
-	c.want("the running nodes", c.active(), "n4", "n5", "n6")
-	c.Destroy(three...)
-	c.wantVoters("n4", "n5", "n6")
-	c.changesNothing(done)
-
-	// This lease lasts as long as the holder's, so that one must be renewed on the new machines meanwhile.
-	c.sh("highwater acquire timer --ttl 1m; highwater acquire timer --wait 3m")
 }

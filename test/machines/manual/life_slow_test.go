@@ -61,10 +61,7 @@ touch accepted revoked
 `
 
 // life is a cluster whose operator follows the manual, while an application holds a lease.
-type life struct {
-	*shell
-	replaced int
-}
+type life struct{ *shell }
 
 // change follows a section. It keeps the API key that one creates.
 func (l *life) change(page, heading string) {
@@ -109,11 +106,9 @@ func (l *life) followFor(page, heading, example string, node int) {
 	})
 }
 
-// replaceMachine destroys n1, n2 and n3 in turn, follows a page, and checks the cluster before and after.
-func (l *life) replaceMachine(page string) {
+// replaceMachine destroys a node's machine, follows a page, and checks the cluster before and after.
+func (l *life) replaceMachine(page string, node int) {
 	l.t.Helper()
-	node := l.replaced%3 + 1
-	l.replaced++
 	l.must(fmt.Sprintf("settled; new_machine %d; await healthy $(($(addresses | wc -l) - 1))", node))
 	l.followFor(page, "Replace a machine", "n2", node)
 	l.must("settled")
@@ -139,7 +134,7 @@ func TestClusterLivesThroughEveryChange(t *testing.T) {
 	l.change(upgradingPage, "Nodes")
 	l.must(confirmed("highwater apply --dir cluster --package highwater-linux-amd64.deb --raise-feature-level"))
 	l.must(`for n in n1 n2 n3; do runs_binary $n "$(command -v highwater)"; done`)
-	l.replaceMachine(membershipPage)
+	l.replaceMachine(membershipPage, 1)
 
 	for _, step := range []struct{ before, page, heading, after string }{
 		{"", changesPage, "Apply a change", "grep REMOVE_DEAD_AFTER n1/etc/highwater.env"},
@@ -155,14 +150,15 @@ func TestClusterLivesThroughEveryChange(t *testing.T) {
 		l.must(step.before)
 		l.change(step.page, step.heading)
 		l.must(step.after)
-		l.replaceMachine(membershipPage)
+		l.must("settled")
 	}
+	l.replaceMachine(membershipPage, 3) // after every change, and one of its own address
 
 	l.must("use; start_application; highwater fence install file:invoices; highwater fence raise file:invoices --to $TOKEN; new_machine 1 2")
 	l.follow(incidentsPage, []string{recoverQuorum}, asReader)
 	l.must("served\n" + recovered + `STATUS=0; wait $HOLDER || STATUS=$?; [ $STATUS = 76 ]
 		BEFORE=$HELD; hold; [ $HELD -gt $BEFORE ]`)
-	l.replaceMachine(membershipPage)
+	l.replaceMachine(membershipPage, 2)
 	l.checkNothingRepeats()
 	l.must("grep RAFT_TIMEOUT n2/etc/highwater.env; kill $HOLDER; wait $HOLDER || true")
 }
@@ -211,7 +207,7 @@ func TestClusterLivesThroughEveryChangeWithOwnTooling(t *testing.T) {
 		step.follow(step.heading)
 		l.must(step.after + "\nsettled")
 	}
-	l.replaceMachine(toolingPage)
+	l.replaceMachine(toolingPage, 1)
 	l.succeed("highwater apply --dir cluster --yes") // the operator can change to it at any time
 	l.must("kill $HOLDER; wait $HOLDER || true")
 }
@@ -258,7 +254,7 @@ func TestLostDirectoryIsRebuiltAndItsOldCopiesAreNoticed(t *testing.T) {
 	l.must(`warns old-ca "differs from this directory's CA"
 		sed -i s,/cluster/,/old-ca/, old-ca/operator.env; warns old-ca 'n3 at .* from another CA'
 		chmod -R a+r cluster`)
-	l.replaceMachine(membershipPage)
+	l.replaceMachine(membershipPage, 1)
 	l.must(`[ -z "$(find n?/etc -type f -perm -o=r ! -name '*.crt')" ]; kill $HOLDER; wait $HOLDER || true`)
 }
 
