@@ -133,7 +133,7 @@ func TestProxyGuardsAServiceAndVerifyFindsABypass(t *testing.T) {
 
 func TestStoredProxyStateOfAReleaseKeepsMarks(t *testing.T) {
 	t.Parallel()
-	testbin.Each(t, testkit.Ends(testbin.Releases), testProxyKeepsMarks)
+	testbin.Each(t, testbin.Opened(t), testProxyKeepsMarks)
 }
 
 func testProxyKeepsMarks(t *testing.T, commit string) {

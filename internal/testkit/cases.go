@@ -21,11 +21,3 @@ func Cases[K comparable, V any](t testing.TB, all map[K]V, inCI ...K) map[K]V {
 
 // First is [Cases] for a list, of which CI runs the first inCI.
 func First[T any](t testing.TB, inCI int, all []T) []T { return all[:ByTier(t, 1, inCI, len(all))] }
-
-// Ends selects from a list of two or more. The slow tier runs them all, and the others only the first and the last.
-func Ends[T any](all []T) []T {
-	if Slow && !testing.Short() {
-		return all
-	}
-	return []T{all[0], all[len(all)-1]}
-}

@@ -91,7 +91,7 @@ func TestStoredDataDirectoryOfAReleaseOpensIntact(t *testing.T) {
 			subject := "wal-" + commit // an archive of its own, because the log is large when unpacked
 			loadCluster(t, subject, commit, clustertest.Config{Nodes: 1, LogStore: "wal"}, forceSnapshot).wantIntact()
 		})
-		if slices.Contains(testkit.Ends(testbin.Releases), commit) {
+		if slices.Contains(testbin.Opened(t), commit) {
 			t.Run("bolt", func(t *testing.T) { // both stores have the same snapshots
 				loadCluster(t, "bolt", commit, clustertest.Config{Nodes: 1, LogStore: "bolt"}, nil).wantIntact()
 			})
@@ -102,12 +102,12 @@ func TestStoredDataDirectoryOfAReleaseOpensIntact(t *testing.T) {
 // This is the upgrade of a cluster that is too old to run beside this release.
 func TestStoredClusterOfAReleaseStartsIntact(t *testing.T) {
 	t.Parallel()
-	testbin.Each(t, testkit.Ends(testbin.Releases), func(t *testing.T, commit string) { loadThreeNodes(t, commit).wantIntact() })
+	testbin.Each(t, testbin.Opened(t), func(t *testing.T, commit string) { loadThreeNodes(t, commit).wantIntact() })
 }
 
 func TestStoredAuthFileOfAReleaseKeepsItsPermissions(t *testing.T) {
 	t.Parallel()
-	testbin.Each(t, testkit.Ends(testbin.Releases), func(t *testing.T, commit string) {
+	testbin.Each(t, testbin.Opened(t), func(t *testing.T, commit string) {
 		var key struct {
 			Key  string
 			Line json.RawMessage

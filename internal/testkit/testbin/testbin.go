@@ -30,6 +30,12 @@ const OldestCommit = "27f73b5"
 // Supported are the Releases that may run beside this checkout. Tests build no others.
 var Supported = Releases[slices.Index(Releases, OldestCommit):]
 
+// Opened returns the Releases whose stored files this tier opens: all in the slow tier, and else the first and the latest.
+func Opened(t testing.TB) []string {
+	ends := []string{Releases[0], Latest()}
+	return testkit.ByTier(t, ends, ends, Releases)
+}
+
 // Latest returns the commit of the latest release.
 func Latest() string { return Releases[len(Releases)-1] }
 

@@ -55,7 +55,7 @@ func CheckUpgrade(t *testing.T, target string, env []string, write func(ctx cont
 
 // EachRelease runs test as a parallel subtest with the commit of each release. CI has only the first and the latest.
 func EachRelease(t *testing.T, test func(t *testing.T, commit string)) {
-	testbin.Each(t, testkit.Ends(testbin.Releases), test)
+	testbin.Each(t, testbin.Opened(t), test)
 }
 
 // EachDistinctRelease is [EachRelease] for a test that knows a release only by the files of a subject of
@@ -67,7 +67,7 @@ func EachDistinctRelease(t *testing.T, subject string, test func(t *testing.T, c
 	}
 	var distinct []string
 	latest := map[string]string{} // commits, by what they stored
-	for _, commit := range slices.Backward(testkit.Ends(testbin.Releases)) {
+	for _, commit := range slices.Backward(testbin.Opened(t)) {
 		stored := contents(t, testbin.Stored(t, subject, commit, nil))
 		if same, ok := latest[stored]; ok {
 			t.Logf("%s stored the same bytes as %s", commit, same)
