@@ -3,4 +3,4 @@
 engine=$PWD/test/kubernetes/testbed/engine
 go_test test -exec "$engine" -tags docker ./compat/tenancy
 base_images
-GO_IMAGE=highwater.invalid/golang POSTGRES_IMAGE=highwater.invalid/postgres "$engine" scripts/containers
+GO_IMAGE=highwater.invalid/golang POSTGRES_IMAGE=highwater.invalid/postgres "$engine" test/containers/check-compose

@@ -14,8 +14,6 @@ PATH=$newest_postgres:$PATH go_test test -tags slow,nopartman "${plain[@]}"
 PATH=$newest_postgres:$PATH go_test test "${race[@]}" "${raced[@]}"
 PATH=$newest_postgres:$PATH go_test test/guards/orms ./...
 
-# Every version of PostgreSQL gets the same SQL, so Debian's has only CI's tests. MySQL gets other SQL than MariaDB.
-debian_tags=
-[ "$TEST_SAMPLE" != all ] || debian_tags=slow
-go_test test -tags "$debian_tags" ./guards/{fence,fencepgx,postgres}
+# Every version of PostgreSQL gets the same SQL, so Debian's is left to CI. MySQL gets other SQL than MariaDB.
+[ "$TEST_SAMPLE" != all ] || go_test test ./guards/{fence,fencepgx,postgres}
 PATH=$mysql:$PATH go_test test -tags slow,mysql ./guards/{mysql,fencemysql}

@@ -77,7 +77,8 @@ func TestArgumentsChooseStagesOrAreRefused(t *testing.T) {
 		args, want, unwanted string
 		fails                bool
 	}{
-		{"", "\ncontainers", "left out", false},
+		{"", "\ncontainers", "\nbench", false},
+		{"bench", "\nbench", "\nlint", false},
 		{"kubernetes", "\nkubernetes", "\nlint", false},
 		{"--ci", "\ncluster", "\nfuzz", false},
 		{"--ci fuzz", "CI runs no part of stage fuzz", "STAGE", true},
@@ -113,7 +114,7 @@ func TestEveryDirectoryIsAStage(t *testing.T) {
 			testkit.Read(t, "test/"+entry.Name()+"/stage.sh")
 		}
 	}
-	stages := strings.Fields(newStagesSandbox(t).listed(""))
+	stages := strings.Fields(newStagesSandbox(t).listed("") + " bench") // which runs only if it is named
 	if slices.Sort(stages); !slices.Equal(stages, directories) {
 		t.Errorf("scripts/test-stages has the stages %q, want the directories %q", stages, directories)
 	}

@@ -21,4 +21,3 @@ seeds=48
 go_test . "${race[@]}" "$apply" -run '^TestSimulation$' -apply-seeds "$seeds"
 
 go_test examples/gocron ./...
-$ci || HIGHWATER_BIN=$(binary) scripts/demo.sh
