@@ -51,9 +51,7 @@ func KeptLeases(in io.Reader, takenAt, now time.Time, each func(chunk []byte) er
 // keep prepares a lease of the backup for [writer.keptLease]. It reports false if the lease and its lock delay are over.
 func (s *loader) keep(h *liveLease, takenAt, now time.Time) bool {
 	left := s.remaining(h).Milliseconds()
-	// A renewal has moved the deadline. Clients renew after a quarter of the TTL, and an eighth allows for the time
-	// that elections lose.
-	renewed := takenAt.UnixMilli()+left > h.granted+h.ttl+h.ttl/8
+	renewed := h.wasRenewed(takenAt.UnixMilli() + left)
 	if sess, ok := s.sessionOf(&h.acquisition); ok {
 		h.leaveSession(sess)
 		renewed = true

@@ -54,6 +54,7 @@ func (i inspector) Totals() (t inspect.Totals) {
 		t = inspect.Totals{
 			Leases: s.leases.resources(), Waiters: s.waiters.Len(),
 			Sessions: s.sessions.Len(), Sequences: s.sequences.Len(),
+			Restored: s.leases.byToken.Rank(tokenKey(s.restored + 1)),
 		}
 	})
 	return t
@@ -166,6 +167,47 @@ func (i inspector) MinHold(token lease.Token) (left time.Duration) {
 	return left
 }
 
+func (i inspector) Taken(resource string, now time.Time) (t inspect.Taken) {
+	i.read(func(s *State) {
+		t = s.taken(resource)
+		if h, ok := s.leases.get(t.Token); ok && !h.onSession() {
+			t.Renewed = h.wasRenewed(now.Add(s.remaining(&h)).UnixMilli())
+		}
+	})
+	return t
+}
+
+func (s *State) taken(resource string) (t inspect.Taken) {
+	if token, ok := s.leases.tokenOf(resource); ok {
+		h, _ := s.leases.get(token)
+		t = inspect.Taken{Token: token, RemainingMS: s.remaining(&h).Milliseconds() + h.lockDelay, LockDelayMS: h.lockDelay}
+	} else if d, ok := s.delays.Get(resource); ok {
+		t = inspect.Taken{Token: d.token, RemainingMS: d.until - s.now, LockDelayMS: d.until - s.now}
+	}
+	if m, ok := s.minHoldOf.Get(resource); ok {
+		t.Token, t.MinHoldMS = m.token, m.until-s.now
+		t.RemainingMS = max(t.RemainingMS, t.MinHoldMS)
+	}
+	return t
+}
+
+func (i inspector) SlotHistory(pool string, limit int, visible func(string) bool) (grants []lease.TokenInfo) {
+	var past historyView
+	i.read(func(s *State) { past = s.history.freeze() })
+	for e := range past.mentioning(pool + "/") {
+		for j, name := range e.resources {
+			if of, _, ok := lease.SplitSlot(name); ok && of == pool && visible(name) {
+				grant := e.info()
+				grant.Resources = e.resources[j : j+1]
+				grants = append(grants, grant)
+			}
+		}
+		grants = grants[max(0, len(grants)-limit):]
+	}
+	slices.Reverse(grants)
+	return grants
+}
+
 func (i inspector) Slots(pool string) (slots []inspect.Slot) {
 	for number := range lease.MaxLimit {
 		name := lease.SlotName(pool, number)
@@ -174,9 +216,10 @@ func (i inspector) Slots(pool string) (slots []inspect.Slot) {
 				l := s.leaseOf(name, token)
 				slots = append(slots, inspect.Slot{
 					Resource: name, Reason: lease.ReasonHeld, Holder: l.Holder, Token: token, RemainingMS: l.Remaining.Milliseconds(),
+					TakenMS: s.taken(name).RemainingMS, Restored: l.Restored,
 				})
 			} else if why, left := s.cooldown(name); why != "" {
-				slots = append(slots, inspect.Slot{Resource: name, Reason: why, RemainingMS: left.Milliseconds()})
+				slots = append(slots, inspect.Slot{Resource: name, Reason: why, RemainingMS: left.Milliseconds(), TakenMS: left.Milliseconds()})
 			}
 		})
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/highwater/highwater/internal/inspect"
 	"github.com/highwater/highwater/internal/testkit"
@@ -106,6 +107,40 @@ func TestHistoryListsGrantsNewestFirst(t *testing.T) {
 		if !slices.Equal(got, want[:min(limit, len(want))]) {
 			t.Errorf("limit %d: got %q", limit, got)
 		}
+	}
+}
+
+func TestTakenAddsUpALeaseItsHoldAndItsDelay(t *testing.T) {
+	const first, day = 1<<40 + 1, 86_400_000
+	view := inspected(t, RaiseLevel{levelPools},
+		Acquire{Resources: []string{"both"}, Holder: "h", LockDelay: 60_000, MinHold: 10_000},
+		Acquire{Resources: []string{"delayed"}, Holder: "h", LockDelay: 60_000},
+		Revoke{Resource: "delayed"},
+		Acquire{Resources: []string{"held"}, Holder: "h", LockDelay: 60_000, MinHold: 10_000},
+		Release{Resource: "held", Token: first + 2})
+	for resource, want := range map[string]inspect.Taken{
+		"both":    {Token: first, RemainingMS: day - 4000 + 60_000, MinHoldMS: 6000, LockDelayMS: 60_000},
+		"delayed": {Token: first + 1, RemainingMS: 58_000, LockDelayMS: 58_000},
+		"held":    {Token: first + 2, RemainingMS: 9000, MinHoldMS: 9000},
+		"free":    {},
+	} {
+		if got := view.Taken(resource, time.UnixMilli(1_700_000_004_000)); got != want {
+			t.Errorf("Taken(%q) = %+v, want %+v", resource, got, want)
+		}
+	}
+}
+
+func TestSlotHistoryListsOnlyVisibleSlots(t *testing.T) {
+	var commands []Command
+	for i, name := range []string{"p/0", "p/1", "p/2", "p/3", "p/x", "p/0/1", "xp/0", "p"} {
+		commands = append(commands, Acquire{Resources: []string{fmt.Sprint("other", i), name}, Holder: "h"}, Revoke{Resource: name})
+	}
+	var got []string
+	for _, g := range inspected(t, commands...).SlotHistory("p", 2, func(name string) bool { return name != "p/2" }) {
+		got = append(got, g.Resources...)
+	}
+	if want := []string{"p/3", "p/1"}; !slices.Equal(got, want) {
+		t.Errorf("SlotHistory has the resources %q, want %q", got, want)
 	}
 }
 

@@ -139,6 +139,11 @@ func (v historyView) ofResource(name string) iter.Seq[endedLease] {
 	})
 }
 
+// mentioning yields at least the leases that have text in a resource's name.
+func (v historyView) mentioning(text string) iter.Seq[endedLease] {
+	return v.matching(func(r packed.Record) bool { return strings.Contains(string(r), text) })
+}
+
 func (v historyView) ofRequests(wanted func(lease.RequestID) bool) iter.Seq[endedLease] {
 	return v.matching(func(r packed.Record) bool {
 		r.Uint() // the position

@@ -51,6 +51,17 @@ func (fakeState) Slots(pool string) []inspect.Slot {
 	return []inspect.Slot{{Resource: pool + "/9", Reason: lease.ReasonMinHold, RemainingMS: 5}}
 }
 
+func (fakeState) Taken(string, time.Time) inspect.Taken {
+	return inspect.Taken{Token: 7, RemainingMS: 5}
+}
+
+func (fakeState) SlotHistory(pool string, _ int, visible func(string) bool) []lease.TokenInfo {
+	if !visible(pool + "/8") {
+		return nil
+	}
+	return []lease.TokenInfo{{Token: 6, State: lease.StateReleased, Resources: []string{pool + "/8"}}}
+}
+
 func TestInspectFollowsPermissions(t *testing.T) {
 	keys := []string{"read:*", "lease:a/", "operate:a/", "operate:*", "operate:b/", "admin:*"}
 	const readers = "read:* lease:a/ operate:a/ operate:*"
@@ -69,8 +80,10 @@ func TestInspectFollowsPermissions(t *testing.T) {
 		{"prefixes", `"leases":1`, "read:* operate:*"},
 		{"prefixes?prefix=a/", `"leases":1`, readers},
 		{"slots/a", "a/9", readers},
+		{"slots/a", "a/8", readers},
 		{"slots/a", `"slots":[`, strings.Join(keys, " ")},
 		{"history/a/1", `"token":7`, readers},
+		{"history/a/1?grants=false", `"grants":[],"taken":{"token":7`, readers},
 		{"history/a%2F1", `"may_revoke":true`, "operate:a/ operate:*"},
 	} {
 		var seenBy []string
@@ -103,7 +116,7 @@ func TestInspectNamesInvalidField(t *testing.T) {
 	_, addr := serve(t)
 	for target, field := range map[string]string{
 		"leases": "holder", "leases?holder=h&limit=0": "limit", "overview?x=1": "x", "history/": "resource",
-		"history/a?consistency=linearizable": "consistency", "prefixes?prefix=" + strings.Repeat("a", 513): "prefix",
+		"history/a?grants=no": "grants", "history/a?consistency=linearizable": "consistency", "prefixes?prefix=" + strings.Repeat("a", 513): "prefix",
 	} {
 		a := send(t, addr, "GET", "/v1/inspect/"+target, "")
 		if a.StatusCode != 400 || !strings.Contains(string(a.body), `"field":"`+field+`"`) {

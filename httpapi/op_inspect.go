@@ -91,18 +91,27 @@ var listPrefixes = operation[string, any]{
 }
 
 var getHistory = operation[string, any]{
-	parse: parseName("resource"),
+	query: []string{"grants"},
+	parse: func(q *request) (string, error) {
+		if text := q.query.Get("grants"); q.query.Has("grants") && text != "true" && text != "false" {
+			return "", lease.BadRequest("grants", "must be true or false")
+		}
+		return parseName("resource")(q)
+	},
 	call: callInspect(func(q *request, resource string, state inspect.State) any {
 		var grants []wire.Token
-		for _, g := range state.History(resource, maxGrants) {
-			g.MinHoldRemaining = state.MinHold(g.Token)
-			grants = append(grants, wire.FromToken(g))
+		if q.query.Get("grants") != "false" {
+			for _, g := range state.History(resource, maxGrants) {
+				g.MinHoldRemaining = state.MinHold(g.Token)
+				grants = append(grants, wire.FromToken(g))
+			}
 		}
 		return struct {
-			Grants    []wire.Token `json:"grants"`
-			Now       wire.Time    `json:"now"`
-			MayRevoke bool         `json:"may_revoke"`
-		}{grants, wire.Time(time.Now().UTC()), q.key.May(auth.Operate, resource)}
+			Grants    []wire.Token  `json:"grants"`
+			Taken     inspect.Taken `json:"taken,omitzero"`
+			Now       wire.Time     `json:"now"`
+			MayRevoke bool          `json:"may_revoke"`
+		}{grants, state.Taken(resource, time.Now()), wire.Time(time.Now().UTC()), q.key.May(auth.Operate, resource)}
 	}),
 }
 
@@ -110,9 +119,15 @@ var getHistory = operation[string, any]{
 var listSlots = operation[string, any]{
 	parse: parseName("resource"),
 	call: callInspect(func(q *request, pool string, state inspect.State) any {
+		visible := func(resource string) bool { return q.key.May(auth.Read, resource) }
+		var past []wire.Token
+		for _, g := range state.SlotHistory(pool, maxGrants, visible) {
+			past = append(past, wire.FromToken(g))
+		}
 		return struct {
 			Slots []inspect.Slot `json:"slots"`
-		}{slices.DeleteFunc(state.Slots(pool), func(s inspect.Slot) bool { return !q.key.May(auth.Read, s.Resource) })}
+			Past  []wire.Token   `json:"past"`
+		}{slices.DeleteFunc(state.Slots(pool), func(s inspect.Slot) bool { return !visible(s.Resource) }), past}
 	}),
 }
 

@@ -26,8 +26,23 @@ type State interface {
 	History(resource string, limit int) []lease.TokenInfo
 	// MinHold returns the time left of a grant's minimum hold, or 0 if it has none.
 	MinHold(lease.Token) time.Duration
+	// Taken describes what keeps a resource from being granted. It is zero if nothing does. now is by the wall clock.
+	Taken(resource string, now time.Time) Taken
 	// Slots returns the slots of a pool that cannot be granted, lowest first.
 	Slots(pool string) []Slot
+	// SlotHistory returns the latest ended grants of a pool's visible slots, newest first. The Resources of each are
+	// only that slot.
+	SlotHistory(pool string, limit int, visible func(resource string) bool) []lease.TokenInfo
+}
+
+// Taken describes a resource's lease, minimum hold and lock delay together.
+type Taken struct {
+	Token lease.Token `json:"token"` // of the lease, which may have ended
+	// RemainingMS is the time until the resource can be granted, unless its lease is renewed or ends early.
+	RemainingMS int64 `json:"remaining_ms"`
+	MinHoldMS   int64 `json:"min_hold_ms,omitzero"`   // the time left
+	LockDelayMS int64 `json:"lock_delay_ms,omitzero"` // all of it while the lease is live, and then the time left
+	Renewed     bool  `json:"renewed,omitzero"`       // a renewal has moved the deadline by over an eighth of the TTL
 }
 
 // Slot is a slot that has a lease, or that an ended lease still blocks.
@@ -37,6 +52,8 @@ type Slot struct {
 	Holder      string       `json:"holder,omitzero"`
 	Token       lease.Token  `json:"token,omitzero"` // like Holder, only of a live lease
 	RemainingMS int64        `json:"remaining_ms"`
+	TakenMS     int64        `json:"taken_ms"` // see Taken.RemainingMS
+	Restored    bool         `json:"restored,omitzero"`
 }
 
 // Totals counts the objects in the cluster.
@@ -45,6 +62,8 @@ type Totals struct {
 	Waiters   int `json:"waiters"`
 	Sessions  int `json:"sessions"`
 	Sequences int `json:"sequences"`
+	// Restored counts the leases that cannot be renewed. Unlike in Leases, one on several resources counts once.
+	Restored int `json:"restored_leases,omitzero"`
 }
 
 // Contended is a resource with waiters.

@@ -104,6 +104,10 @@ func (fakeState) Contended(int, func(string) bool) []inspect.Contended { return 
 func (fakeState) MinHold(lease.Token) time.Duration                    { return 0 }
 func (fakeState) Slots(string) []inspect.Slot                          { return nil }
 
+func (fakeState) Taken(string, time.Time) inspect.Taken { return inspect.Taken{} }
+
+func (fakeState) SlotHistory(string, int, func(string) bool) []lease.TokenInfo { return nil }
+
 func (fakeState) Search(lease.Page, string) ([]lease.Lease, string) {
 	return []lease.Lease{{Resource: "a/1", Holder: "h", Token: 7, GrantedAt: grantedAt}}, ""
 }
