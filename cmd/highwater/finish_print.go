@@ -77,7 +77,7 @@ func printFinished(w io.Writer, p *recovery.Plan) {
 	printFrozen(w, p.NeedStart)
 	for _, name := range p.Unchecked {
 		fmt.Fprintf(w, "unchecked: %s continues above %d; if your data has a higher value, "+
-			"run this command again and add --sequence %s\n", name, p.Floor, shell.Quote(name+"=START"))
+			"run this command again and add --sequence %s\n", name, p.Floor, shell.Visible(shell.Quote(name+"=START")))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/survey"
+	"github.com/highwater/highwater/internal/shell"
 )
 
 func printFoundFrozen(w io.Writer, f survey.FrozenSequences) {
@@ -18,6 +19,6 @@ func printFoundFrozen(w io.Writer, f survey.FrozenSequences) {
 func printFrozen(w io.Writer, sequences []string) {
 	for _, name := range sequences {
 		fmt.Fprintf(w, "frozen: %s; restart it above every value it may have issued: highwater sequence start %s N\n",
-			name, "'"+strings.ReplaceAll(name, "'", `'\''`)+"'")
+			name, shell.Visible("'"+strings.ReplaceAll(name, "'", `'\''`)+"'"))
 	}
 }

@@ -78,7 +78,7 @@ func (s *sequenceStart) withRemedy(ctx context.Context, c *client.Client, err er
 	case ok && refusal.Code == lease.CodeSequenceExists:
 		if _, unpaused := c.Recovery(ctx); unpaused == nil {
 			return hint.With(err, "the cluster is paused for a recovery; run highwater finish-recovery, and add --sequence %s",
-				shell.Quote(fmt.Sprintf("%s=%d", s.Sequence, s.Start)))
+				shell.Visible(shell.Quote(fmt.Sprintf("%s=%d", s.Sequence, s.Start))))
 		}
 	}
 	return err
