@@ -231,7 +231,7 @@ func (g *get) Run(ctx context.Context, c *client.Client, out *streams) error {
 	if err != nil {
 		return err
 	}
-	return out.print(wire.FromLease(held), func(w io.Writer) { leaseTable(w, []lease.Lease{held}) })
+	return out.print(wire.FromLease(held), func(w io.Writer) { leaseTable(w, []lease.Lease{held}, recordDetails) })
 }
 
 type list struct {
@@ -255,7 +255,7 @@ func (l *list) Run(ctx context.Context, c *client.Client, out *streams) error {
 		Waiters []wire.Waiter `json:"waiters,omitempty"`
 	}{wire.FromLeases(leases, "").Leases, wire.FromWaiters(waiters).Waiters}
 	return out.print(view, func(w io.Writer) {
-		leaseTable(w, leases)
+		leaseTable(w, leases, recordLabel)
 		if len(waiters) > 0 {
 			fmt.Fprintln(w)
 			waiterTable(w, waiters)
@@ -320,13 +320,17 @@ func (t *token) Run(ctx context.Context, c *client.Client, out *streams) error {
 	})
 }
 
-func leaseTable(w io.Writer, leases []lease.Lease) {
+// leaseTable puts each remark in its row, because scripts take each line for a lease, and cron mails what is on stderr.
+func leaseTable(w io.Writer, leases []lease.Lease, describeRecord func(lease.Lease) string) {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "RESOURCE\tTOKEN\tHOLDER\tREMAINING\tTTL\tGRANTED AT")
 	for _, held := range leases {
 		fmt.Fprintf(table, "%s\t%d\t%s\t%v\t%v\t%s",
 			held.Resource, held.Token, held.Holder, held.Remaining, held.TTL, wire.Time(held.GrantedAt))
-		if held.Restored { // in the row, because scripts take each line for a lease
+		if record := describeRecord(held); record != "" {
+			fmt.Fprintf(table, "\t(%s)", record)
+		}
+		if held.Restored {
 			fmt.Fprint(table, "\t(restored: cannot be renewed)")
 		}
 		fmt.Fprintln(table)

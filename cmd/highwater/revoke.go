@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -32,9 +34,11 @@ func (r *revoke) Validate() error {
 // Run revokes exactly the lease or minimum hold that it has shown, or the one named.
 func (r *revoke) Run(ctx context.Context, c *client.Client, out *streams) error {
 	token := lease.Token(r.Token)
+	held, err := c.Get(ctx, r.Name) // with --token, only for the report
 	if token == 0 {
-		held, err := c.Get(ctx, r.Name)
 		switch vacant, _ := errors.AsType[*lease.Error](err); {
+		case err == nil && recordStatement(held) != "": // nobody holds it, and the result describes it
+			token = held.Token
 		case err == nil:
 			token = held.Token
 			out.note("%s is held by %s with token %d", held.Resource, held.Holder, held.Token)
@@ -53,13 +57,26 @@ func (r *revoke) Run(ctx context.Context, c *client.Client, out *streams) error 
 	if err != nil {
 		return err
 	}
+	if held.Token == token && recordStatement(held) != "" {
+		revoked.Note = recordStatement(held) + "; " + recordRemoval(held) // there is no holder to fence
+		return out.print(revoked, func(w io.Writer) { fmt.Fprintf(w, "revoked token %d\n%s\n", token, revoked.Note) })
+	}
 	state := before.State
 	if state == lease.StateCurrent && before.MinHoldRemaining > 0 { // the lease may have ended meanwhile
 		if after, err := c.Token(ctx, token); err == nil && after.State != lease.StateRevoked {
 			state = after.State
 		}
 	}
-	return out.print(revoked, func(w io.Writer) {
+	delay := held.LockDelay
+	if held.Token != token || state != lease.StateCurrent {
+		delay = lockDelayLeft(ctx, c, r.Name)
+	}
+	view := struct {
+		wire.Revoked
+		LockDelayMS int64 `json:"lock_delay_ms,omitzero"`
+		Restored    bool  `json:"restored,omitzero"`
+	}{revoked, delay.Milliseconds(), before.Restored}
+	return out.print(view, func(w io.Writer) {
 		if state == "" || state == lease.StateCurrent {
 			fmt.Fprintf(w, "revoked token %d\n", revoked.Token)
 			if before.MinHoldRemaining > 0 {
@@ -71,6 +88,21 @@ func (r *revoke) Run(ctx context.Context, c *client.Client, out *streams) error 
 		if len(before.Resources) > 1 {
 			fmt.Fprintf(w, "it covered %d resources: %s\n", len(before.Resources), strings.Join(before.Resources, ", "))
 		}
+		if before.Restored {
+			fmt.Fprintln(w, "the lease was from before a restore, and its holder may still be working")
+		}
+		if delay > 0 {
+			fmt.Fprintf(w, "nobody can acquire it for %v, because its lock delay cannot be revoked\n", delay)
+		}
 		fmt.Fprintln(w, revoked.Note)
 	})
+}
+
+// lockDelayLeft returns the rest of a resource's lock delay, which a read describes only if it has no minimum hold.
+func lockDelayLeft(ctx context.Context, c *client.Client, resource string) time.Duration {
+	_, err := c.Get(ctx, resource)
+	if vacant, ok := errors.AsType[*lease.Error](err); ok && vacant.Reason == lease.ReasonLockDelay {
+		return vacant.Remaining
+	}
+	return 0
 }
