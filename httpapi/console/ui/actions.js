@@ -1,7 +1,9 @@
 // Revocation and leadership transfer. The node enforces the permissions; buttons only reflect them.
 import { item, noResponse, read, request } from './api.js';
 import { confirmAction, dismiss, notify } from './dialog.js';
+import { label, preventsRerun, recordOf, removal, statement } from './records.js';
 import { $, duration, element, plural, printable, second, utc } from './render.js';
+import { readResource } from './resource.js';
 import { staleWarning } from './sections.js';
 
 async function send(path, options) {
@@ -16,6 +18,8 @@ const sendRevocation = (resource, token, reason) =>
 const askLeader = (token) => send(item('tokens', token, {}), {});
 
 const rerun = 'so a scheduled job can run twice in this period';
+
+const delayNote = (ms) => ` Even so, nobody can acquire it for ${duration(ms)}, because its lock delay cannot be revoked.`;
 
 const alreadyEnded = (grant) => notify(`At ${utc()}, the lease with ${grant} had already ended, so no request was sent.`);
 
@@ -32,32 +36,58 @@ function describe(resource, { token, resources = [resource] }) {
 // revoke names the token that the user saw, so it cannot hit a later holder. It first looks up all that would end.
 export async function revoke(resource, token) {
   const signal = dismiss();
-  let grant, stale;
+  let grant, taken;
   try {
-    ({ body: grant, stale } = await read(item('tokens', token), signal));
+    grant = await read(item('tokens', token), signal);
+    taken = await readResource(resource, signal);
   } catch (error) {
     if (!signal.aborted) notify(`Token ${token} was not revoked, because it could not be read. ${error.message}.`);
     return;
   }
-  const warning = stale ? staleWarning : '';
-  if (grant.state === 'current') confirmRevocation(resource, grant, warning);
-  else offerEndOfHold(resource, grant, warning);
+  const warning = grant.stale || taken.stale ? staleWarning : '';
+  const lease = taken.body, record = lease.token === token && recordOf(lease);
+  const fields = { ...grant.body, delay: lease.taken.token === token && lease.taken.lock_delay_ms };
+  if (record) confirmRemoval(record, lease, warning);
+  else if (fields.state === 'current') confirmRevocation(resource, fields, warning);
+  else offerEndOfHold(resource, fields, warning);
+}
+
+// confirmRemoval asks about a record or a marker, which has no process behind it.
+function confirmRemoval(record, lease, warning) {
+  const job = printable(record.job), isRun = record.kind === 'run';
+  const what = isRun ? `the record of the run ${record.id} of ${job}` : `${label(record)} on ${job}`;
+  const sentence = statement(record, lease).map((part) => part.textContent ?? part).join('');
+  $('reason').value = '';
+  confirmAction({
+    question: isRun ? `Allow a rerun of ${record.id} of ${job}?` : `Remove ${what}?`,
+    consequence: `${sentence} ${removal(record)}`,
+    warning, verb: preventsRerun(record) ? 'Allow a rerun' : 'Revoke', subject: `Removing ${what}`, field: 'reason',
+    async act(reason) {
+      await sendRevocation(lease.resource, lease.token, reason);
+      notify(`Removed ${what} at ${utc()}. ${removal(record)}`);
+    },
+  });
 }
 
 function confirmRevocation(resource, { min_hold_remaining_ms: hold, ...fields }, warning) {
-  const { holder, token } = fields, { what, affected, grant } = describe(resource, fields);
+  const { holder, token, restored, delay } = fields, { what, affected, grant } = describe(resource, fields);
   $('reason').value = '';
   confirmAction({
     question: `Revoke ${what}${hold ? ', and end its minimum hold' : ''}?`,
     consequence: `${printable(holder)} loses ${affected.length ? 'all of these, which' : 'the lease that'} it holds `
-      + `with token ${token}. Its process keeps running, and can write until a guard sees a newer token.`
-      + (hold ? ` The minimum hold, which has ${duration(hold)} left, ends too, ${rerun}.` : ''),
+      + `with token ${token}. `
+      + (restored ? 'The lease is from before a restore, and its holder may still be working. It' : 'Its process keeps running, and')
+      + ' can write until a guard sees a newer token.'
+      + (hold ? ` The minimum hold, which has ${duration(hold)} left, ends too, ${rerun}.` : '')
+      + (delay ? delayNote(delay) : ''),
     affected, warning, verb: 'Revoke', subject: `Revoking ${grant}`, field: 'reason',
     async act(reason, isOpen) {
       // The same request would succeed if only the hold remained, as it does after a job has finished.
       if (hold) {
         const now = await askLeader(token).catch((error) => { throw Object.assign(error, { unsent: true }); });
-        if (now.state !== 'current') return isOpen() ? offerEndOfHold(resource, now) : alreadyEnded(grant);
+        // Only a release starts no lock delay. At most the whole of it is left.
+        const left = { ...now, delay: now.state !== 'released' && delay };
+        if (now.state !== 'current') return isOpen() ? offerEndOfHold(resource, left) : alreadyEnded(grant);
       }
       await sendRevocation(resource, token, reason);
       if (!hold) return notify(`Revoked ${grant} at ${utc()}.`);
@@ -76,7 +106,8 @@ function offerEndOfHold(resource, { min_hold_remaining_ms: hold, ...fields }, wa
   confirmAction({
     question: `The lease has ended. End the minimum hold on ${what}?`,
     consequence: `The minimum hold of token ${fields.token} has ${duration(hold)} left. Ending it lets the next holder `
-      + (restored ? 'start. A restore ended the last lease, so its holder may still be working.' : `start, ${rerun}.`),
+      + `start, ${rerun}.${restored ? ' A restore ended the last lease, so its holder may still be working.' : ''}`
+      + (fields.delay ? delayNote(fields.delay) : ''),
     affected, warning, verb: 'End the hold', subject: `Ending the minimum hold of ${grant}`,
     async act() {
       await sendRevocation(resource, fields.token);

@@ -33,13 +33,13 @@ export async function request(path, options) {
 const exactNumbers = (_, value, { source }) => (typeof value === 'number' ? JSON.rawJSON(source) : value);
 
 // read returns a JSON body, whether the node's state may be out of date, and whether the node even knows its age.
-// A lease's metadata becomes text.
+// A lease's metadata also comes as text.
 export async function read(path, signal) {
   const response = await request(path, { signal: AbortSignal.any([signal, AbortSignal.timeout(5000)]) });
   const [text, body] = await response.text().then((json) => [json, JSON.parse(json)]).catch(noResponse);
   signal.throwIfAborted();
   if (body.metadata) {
-    body.metadata = JSON.rawJSON ? JSON.stringify(JSON.parse(text, exactNumbers).metadata)
+    body.metadataText = JSON.rawJSON ? JSON.stringify(JSON.parse(text, exactNumbers).metadata)
       : 'This browser would round long numbers. Use highwater get, or a newer browser.';
   }
   return { body, stale: isStale(response), ageUnknown: response.headers.get('Highwater-Age-Ms') === unknownAge };

@@ -28,8 +28,9 @@ export function timeline(grants, now) {
   const lanes = new Map();
   for (const g of grants.toReversed()) {
     if (!lanes.has(g.holder)) lanes.set(g.holder, element('div'));
-    const title = printable(`${g.holder}: token ${g.token}, ${duration(g.end - g.start)}, ${outcome(g.state)}`);
-    const bar = element('a', '', { className: g.state, title, href: tokenLink(g.token)[1], tabIndex: -1 });
+    const title = printable(`${g.holder}: token ${g.token}, ${duration(g.end - g.start)}, ${outcome(g.state)}`
+      + (g.result ? `, run: ${g.result}` : ''));
+    const bar = element('a', '', { className: g.run ? `${g.state} succeeded` : g.state, title, href: tokenLink(g.token)[1], tabIndex: -1 });
     bar.style.left = `${100 * (g.start - start) / span}%`;
     bar.style.width = `${100 * (g.end - g.start) / span}%`;
     lanes.get(g.holder).append(bar);

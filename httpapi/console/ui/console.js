@@ -1,14 +1,17 @@
 // Entry point: maps the URL to sections, and handles the forms. All reads use the node's local state, so they
 // add nothing to the log and work without a leader.
 import { hasKey, item, local, setKey, url } from './api.js';
-import { readLease, readToken, showHistory, showLease, showSession, showToken } from './details.js';
+import { readHistory, readToken, showHistory, showLease, showSession, showToken } from './details.js';
 import { dismiss } from './dialog.js';
 import { follow } from './events.js';
 import { hintAtAccess, hintAtSpaces } from './hints.js';
-import { list, showCrumbs, showLeases, showPrefixes, showSequences, showSessions } from './lists.js';
+import { list, oneLease, oneSequence, showCrumbs, showLeases, showPrefixes, showSequences, showSessions } from './lists.js';
 import { readCluster, showCluster, showOverview } from './overview.js';
 import { readQueue, showQueue, showSlots } from './queues.js';
+import { recordOf } from './records.js';
 import { $, printable, setText } from './render.js';
+import { hasBadSegment, readResource } from './resource.js';
+import { readRuns, showRuns } from './runs.js';
 import { clear, poll, run, stop } from './sections.js';
 import { at, to, view } from './view.js';
 
@@ -29,25 +32,29 @@ function currentTab() {
 
 function load() {
   const tab = currentTab();
-  const { prefix = '', after = '', holder, token, resource, session, frozen } = view();
-  const page = { prefix, after };
+  const { prefix = '', after = '', holder, token, resource, session, frozen, restored } = view();
+  const page = { prefix, after, ...((frozen || restored) && { limit: 1000 }) };
+  const name = resource && !hasBadSegment(resource) && resource; // the section lease explains any other
+  const lockable = name && !recordOf({ resource }) && name, loadRuns = lockable ? readRuns(resource) : undefined;
   const browsing = tab === 'leases' && !resource && !token;
   const leases = holder ? url('inspect/leases', { ...page, holder }) : url('leases', { ...page, ...local });
   const sessions = url('sessions', { ...page, ...local, prefix: '' });
-  const sequences = url('sequences', { ...page, ...local, ...(frozen && { limit: 1000 }) });
+  const sequences = url('sequences', { ...page, ...local });
   run('cluster', 'v1/cluster', poll(showCluster, readCluster));
   run('overview', tab === 'overview' && 'v1/inspect/overview', poll(showOverview));
   run('grant', item('tokens', token), poll(showToken, readToken));
-  run('lease', item('leases', resource), poll(showLease(resource), readLease));
-  run('slots', item('inspect/slots', resource, {}), poll(showSlots));
-  run('history', item('inspect/history', resource, {}), poll(showHistory(resource)));
-  run('queue', item('queues', resource), poll(showQueue, readQueue(resource)));
-  run('prefixes', browsing && !holder && url('inspect/prefixes', { prefix }), poll(showPrefixes));
-  run('leases', browsing && leases, poll(showLeases, list('leases', 'resource')));
+  run('runs', lockable, poll(showRuns, loadRuns));
+  run('lease', resource, poll(showLease, readResource));
+  run('slots', item('inspect/slots', lockable, {}), poll(showSlots));
+  run('history', item('inspect/history', name, {}), poll(showHistory(resource), readHistory(loadRuns)));
+  run('queue', item('queues', lockable), poll(showQueue, readQueue(resource)));
+  run('prefixes', browsing && !holder && !restored && url('inspect/prefixes', { prefix }), poll(showPrefixes));
+  run('leases', browsing && leases,
+    poll(showLeases, list('leases', 'resource', { keep: restored && ((l) => l.restored), one: oneLease(holder) })));
   run('session', item('sessions', session), poll(showSession));
   run('sessions', tab === 'sessions' && !session && sessions, poll(showSessions, list('sessions', 'session')));
   run('sequences', tab === 'sequences' && sequences,
-    poll(showSequences, list('sequences', 'name', frozen && ((s) => s.frozen))));
+    poll(showSequences, list('sequences', 'name', { keep: frozen && ((s) => s.frozen), one: oneSequence })));
   run('events', tab === 'events' && url('events', { prefix }), follow(prefix));
 }
 
@@ -56,6 +63,7 @@ const refresh = () => (document.hidden || $('stop-refreshing').checked || $('vie
 
 function navigate() {
   const tab = currentTab(), fields = view(), { prefix = '', token, resource, session } = fields;
+  if (resource?.endsWith('/')) return location.replace(at({ tab, prefix: resource })); // no name ends with a slash
   $('stop-refreshing').checked = false;
   dismiss();
   for (const link of $('tabs').children) {
@@ -70,8 +78,10 @@ function navigate() {
     $(name).value = fields[name] ?? '';
     $(name).parentNode.hidden = !filters[tab].includes(name);
   }
-  $('only-frozen').hidden = !fields.frozen;
-  $('only-frozen').querySelector('a').href = at({ frozen: '' });
+  for (const filter of ['frozen', 'restored']) {
+    $(`only-${filter}`).hidden = !fields[filter];
+    $(`only-${filter}`).querySelector('a').href = at({ [filter]: '' });
+  }
   showCrumbs(prefix);
   hintAtSpaces(filters[tab]);
   refresh();
@@ -127,5 +137,9 @@ $('stop-refreshing').addEventListener('change', refresh);
 document.addEventListener('visibilitychange', refresh);
 addEventListener('unauthenticated', ({ detail }) => signOut(hasKey() ? detail : ''));
 addEventListener('forbidden', ({ detail: signal }) => $('search').hidden || hintAtAccess(currentTab(), signal));
+addEventListener('acted', () => {
+  $('stop-refreshing').checked = false; // one more read would not do, because a follower learns of a change later
+  refresh();
+});
 addEventListener('hashchange', navigate);
 navigate();

@@ -1,24 +1,34 @@
 // The pages of one resource, one token and one session.
 import { revoke } from './actions.js';
-import { item, read } from './api.js';
+import { read } from './api.js';
 import { timeline } from './charts.js';
+import { absence, lifetime, preventsRerun, recordOf, remark, statement } from './records.js';
 import {
-  $, command, count, dateTime, duration, facts, fill, maxRows, outcome, second, setParts, setText, truncation, vacancy,
+  $, command, count, dateTime, duration, ending, facts, fill, maxRows, second, setParts, setText, truncation, vacancy,
 } from './render.js';
+import { readResource } from './resource.js';
+import { creditRuns } from './runs.js';
 import { holderLink, resourceLink, tokenLink } from './view.js';
 
 const free = vacancy(), inMinHold = vacancy('min-hold'), inLockDelay = vacancy('lock_delay');
-const lookupsPerSecond = 8;
+const resourcesPerSecond = 4;
 
-// readLease treats a resource without a lease as a result, so that its last holder does not stay on the page.
-export const readLease = (path, signal) => read(path, signal).catch((error) => {
-  if (error.code !== 'not-held') throw error;
-  const { reason, remaining_ms, current_token } = error.problem;
-  return { body: { state: vacancy(reason), remaining_ms, ended_token: current_token }, stale: error.stale };
-});
+const restoredNote = 'This lease is from before a restore, so it cannot be renewed. Its holder may still be working. ';
+
+// wholeTime says for how long a resource is taken, if more than its lease or its minimum hold takes it.
+function wholeTime({ state, taken: { remaining_ms: whole, min_hold_ms: hold, lock_delay_ms: delay } }) {
+  if (state) {
+    return hold && delay ? `Nobody can acquire it for ${duration(whole)}: its minimum hold has ${duration(hold)} left, `
+      + `and its lock delay ${duration(delay)}.` : '';
+  }
+  const causes = [
+    hold && `its minimum hold has ${duration(hold)} left`, delay && `a lock delay of ${duration(delay)} follows the lease`,
+  ].filter(Boolean);
+  return causes.length ? `If the lease runs out, the resource is taken for ${duration(whole)} from now: ${causes.join(', and ')}.` : '';
+}
 
 // explain says what keeps a resource from its next holder, and what an operator can do about it.
-function explain(resource, { state, session, token, ended_token }) {
+function explain({ resource, state, session, token, ended_token, restored, taken }) {
   const revocation = command(`revoke --token ${token ?? ended_token}`, resource);
   if (state === inLockDelay) {
     return ['Its last lease ended without a release, so nobody can acquire it until the delay is over. '
@@ -28,54 +38,82 @@ function explain(resource, { state, session, token, ended_token }) {
     return ['Nobody can acquire it until the minimum hold ends, and any lock delay too. '
       + 'To end the hold now, on all resources that it covers:', revocation];
   }
-  if (state === free || session) return [];
-  // The node cannot tell a reservation from another lease.
+  if (restored) {
+    return [`${restoredNote}If you know that it has stopped, end the lease${taken.min_hold_ms ? ' and its minimum hold' : ''}, `
+      + 'on all resources that it covers:', revocation];
+  }
+  if (state === free || session || taken.renewed) return [];
+  // The node cannot tell a reservation from another lease that has not been renewed yet.
   return ['If nobody renews this lease, it may be a reservation, which keeps the resource for a queued job until that '
     + 'starts or the TTL ends. If the job is lost, end the lease, on all resources that it covers:', revocation];
 }
 
-export const showLease = (resource) => (lease, section) => {
-  facts({ ...lease, resource: undefined }, section);
-  setParts(section.querySelector('.note'), ...explain(resource, lease));
-  section.classList.toggle('free', lease.state === free);
-};
+export function showLease(lease, section) {
+  const { state, holder, token, ended_token, ttl_ms, session, metadataText, lock_delay_ms, granted_at, taken } = lease;
+  const record = (!state || state === free) && recordOf(lease), note = section.querySelector('.note');
+  section.classList.toggle('free', state === free);
+  if (record) {
+    setParts($('summary'), ...(state ? absence(record) : statement(record, lease)));
+    facts({ token, metadata: metadataText }, section);
+    return setText(note, state ? '' : lifetime(record, lease));
+  }
+  setText($('summary'), wholeTime(lease));
+  const remaining_ms = (state && taken.remaining_ms) || lease.remaining_ms;
+  facts({
+    state, holder, token, ttl_ms, remaining_ms, ended_token, session, metadata: metadataText, lock_delay_ms, granted_at,
+  }, section);
+  setParts(note, ...explain(lease));
+}
 
-// readToken also reads the current lease of each of the token's resources. Many are refreshed less often.
+// readToken also reads what takes each of the token's resources now. Many are refreshed less often.
 export async function readToken(path, signal) {
   const grant = await read(path, signal), { resources = [] } = grant.body;
-  const leases = await Promise.all(resources.map((resource) => readLease(item('leases', resource), signal)));
+  const leases = await Promise.all(resources.map((resource) => readResource(resource, signal)));
   return {
-    body: { ...grant.body, resources: resources.map((resource, i) => ({ resource, ...leases[i].body })) },
+    body: { ...grant.body, resources: resources.map((resource, i) => ({ ...leases[i].body, resource })) },
     stale: [grant, ...leases].some((result) => result.stale),
-    pause: Math.max(1, resources.length / lookupsPerSecond) * second,
+    pause: Math.max(1, resources.length / resourcesPerSecond) * second,
   };
 }
 
-export function showToken({ token, resources, ...fields }, section) {
+export function showToken({ token, resources, restored, ...fields }, section) {
   facts(fields, section);
-  setText(section.querySelector('.note'), fields.state === 'forgotten'
-    ? 'This token is not in the history, so its resource is unknown. Enter the one that the guard named.' : '');
+  const own = resources.find((l) => l.token === token), record = own && recordOf(own), note = section.querySelector('.note');
+  if (record) setParts(note, ...statement(record, own), ` ${lifetime(record, own)}`);
+  else if (fields.state !== 'forgotten') setText(note, restored ? restoredNote.trim() : '');
+  else setText(note, 'This token is not in the history, so its resource is unknown. Enter the one that the guard named.');
   fill($('successors'), resources, (l) => l.resource, (l) => [
     resourceLink(l.resource), l.state ?? holderLink(l.holder), l.token ? tokenLink(l.token) : '',
-    l.remaining_ms === undefined ? '' : duration(l.remaining_ms),
+    l.remaining_ms === undefined ? '' : duration(l.taken.remaining_ms ?? l.remaining_ms), l.token ? remark(l) : '',
   ]);
 }
 
-export const showHistory = (resource) => ({ grants, now, may_revoke }, section) => {
+// readHistory returns a loader for a resource's grants, and for its runs if loadRuns is given.
+export const readHistory = (loadRuns) => async (path, signal) => {
+  const history = await read(path, signal), recorded = await loadRuns?.(path, signal);
+  return { ...history, body: { ...history.body, runs: recorded?.body.runs ?? [] }, pause: recorded?.pause };
+};
+
+export const showHistory = (resource) => ({ grants, runs, now, may_revoke }, section) => {
+  const record = recordOf({ resource });
+  creditRuns(grants, runs);
   for (const g of grants) {
     g.start = Date.parse(g.granted_at);
     g.end = Math.max(g.start, Date.parse(g.ended_at ?? now)); // the nodes' clocks can differ
+    if (runs.length) g.result = g.run ? `${g.run} succeeded` : 'none recorded';
   }
-  timeline(grants, Date.parse(now));
+  section.classList.toggle('job', runs.length > 0);
+  setText(section.querySelector('h2'), record ? 'History' : 'Holders');
+  timeline(record ? [] : grants, Date.parse(now));
   fill(section.querySelector('table'), grants, (g) => g.token, (g) => [
-    holderLink(g.holder), tokenLink(g.token), dateTime(g.granted_at), duration(g.end - g.start),
-    outcome(g.state) + (g.revoked_by ? ` by ${g.revoked_by}` : '') + (g.note ? `: ${g.note}` : ''),
+    holderLink(g.holder), tokenLink(g.token), dateTime(g.granted_at), duration(g.end - g.start), ending(g), g.result ?? '',
   ]);
   const current = grants.find((g) => g.state === 'current'), hold = current?.min_hold_remaining_ms;
   setText($('hold'), hold && `This lease has a minimum hold for another ${duration(hold)}, which outlasts a release. `
     + 'Revoking the lease ends the hold too.');
   const target = current ?? grants.find((g) => g.min_hold_remaining_ms);
-  setText($('revoke'), current || !target ? 'Revoke…' : 'End the hold…');
+  const verb = record && preventsRerun(record) ? 'Allow a rerun…' : 'Revoke…';
+  setText($('revoke'), current || !target ? verb : 'End the hold…');
   $('revoke').disabled = !target || !may_revoke;
   $('revoke').title = may_revoke ? '' : 'Requires the operate permission for this resource';
   $('revoke').onclick = () => revoke(resource, target.token);

@@ -3,9 +3,13 @@ import { $, element, second, setText, utc } from './render.js';
 
 let shown = new AbortController(); // aborted once the dialog no longer belongs to its action
 
+// An outcome must not stand above a page from before it.
+const announce = () => dispatchEvent(new Event('acted'));
+
 // notify adds a notice. It stays until the next dialog or view, or until it no longer holds.
 export function notify(text, holds) {
   const notice = $('notice').appendChild(element('span', text));
+  announce();
   if (!holds) return;
   const check = setInterval(() => {
     if (notice.isConnected && holds()) return;
@@ -59,6 +63,7 @@ export function confirmAction({ question, consequence, affected = [], warning = 
       if (isOpen()) setText($('failure'), text);
       else notify(`${subject} failed at ${utc()}. ${text}`);
     }
+    announce();
     if (!signal.aborted) showWaiting(false);
   };
   $('dialog').showModal();

@@ -1,11 +1,18 @@
 // The Events tab.
 import { noResponse, request, url } from './api.js';
+import { label, preventsRerun, recordOf } from './records.js';
 import { dateTime, fill, outcome, second, utc } from './render.js';
-import { readablePrefixes, report } from './sections.js';
+import { readableParts, report } from './sections.js';
 import { resourceLink, tokenLink } from './view.js';
 
 const entriesBack = 5000; // how many log entries before the present the list starts
 const maxRows = 200;
+
+// happening words an event. It has no metadata, so the kinds of records cannot be told apart.
+function happening({ event, resource, reason }) {
+  const record = recordOf({ resource }), what = record && (preventsRerun(record) ? 'record of a finished run' : label(record));
+  return outcome(event) + (what ? ` (${what})` : '') + (reason ? `: ${reason}` : '');
+}
 
 // follow returns an updater that reads the event stream, starting in the recent past.
 // It uses fetch because EventSource cannot send an API key.
@@ -26,7 +33,7 @@ export const follow = (prefix) => {
     } catch (error) {
       if (error.status !== 410) {
         if (narrowed) throw error;
-        const [only, ...others] = await readablePrefixes(error, prefix, section, signal);
+        const [only, ...others] = await readableParts(error, { prefix }, section, signal);
         if (others.length) { // a stream has one prefix
           section.classList.add('undecided');
           return 3600 * second;
@@ -67,8 +74,7 @@ export const follow = (prefix) => {
       report(section, '');
       const events = recent.map(({ data, ...fields }) => ({ ...JSON.parse(data), ...fields })).reverse();
       fill(section.querySelector('table'), events, (e) => e.id, (e) => [
-        dateTime(e.at), outcome(e.event) + (e.reason ? `: ${e.reason}` : ''),
-        resourceLink(e.resource), e.holder, e.token && tokenLink(e.token),
+        dateTime(e.at), happening(e), resourceLink(e.resource), e.holder, e.token && tokenLink(e.token),
       ]);
     }
   };

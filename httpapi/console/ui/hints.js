@@ -25,8 +25,8 @@ export async function hintAtAccess(tab, signal) {
   }
   if (!readable.length) return setParts($('access'), 'Your API key may read no names. Use one with a read permission.');
   const offer = (name) => {
-    if (name.endsWith('/')) return anchor([name, at({ tab, prefix: name })]);
-    return tab === 'sequences' ? printable(name) : anchor(resourceLink(name)); // one sequence has no page
+    const isListed = name.endsWith('/') || tab === 'sequences'; // one sequence has no page
+    return anchor(isListed ? [name, at({ tab, prefix: name })] : resourceLink(name));
   };
   setParts($('access'), 'Your API key may read only: ', ...readable.flatMap((name) => [', ', offer(name)]).slice(1));
 }

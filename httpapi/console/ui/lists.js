@@ -1,19 +1,21 @@
 // Paged lists of leases, sessions and sequences.
-import { read } from './api.js';
-import { $, command, count, duration, element, fill, plural, second, setParts, setText } from './render.js';
-import { readablePrefixes, report, staleWarning } from './sections.js';
+import { item, read } from './api.js';
+import { remark } from './records.js';
+import { $, command, count, duration, element, fill, plural, second, setParts, setText, utf8 } from './render.js';
+import { readLease } from './resource.js';
+import { readableParts, report, staleWarning } from './sections.js';
 import { at, holderLink, resourceLink, sessionLink, tokenLink, view } from './view.js';
 
 const pageSize = 25;
 
 function showPage(section, items, next, id, cells) {
-  fill(section.querySelector('table'), items, (item) => item[id], cells);
+  fill(section.querySelector('table'), items, (each) => each[id], cells);
   Object.assign(section.querySelector('.first'), { hidden: !view().after, href: at({}) });
   Object.assign(section.querySelector('.next'), { hidden: !next, href: at({ after: next ?? '' }) });
 }
 
 export const showLeases = ({ leases, next }, section) => showPage(section, leases, next, 'resource',
-  (l) => [resourceLink(l.resource), holderLink(l.holder), tokenLink(l.token), duration(l.remaining_ms)]);
+  (l) => [resourceLink(l.resource), holderLink(l.holder), tokenLink(l.token), duration(l.remaining_ms), remark(l)]);
 
 export const showSessions = ({ sessions, next }, section) => showPage(section, sessions, next, 'session',
   (s) => [sessionLink(s.session), holderLink(s.holder), count(s.leases.length), duration(s.remaining_ms)]);
@@ -26,35 +28,54 @@ export function showSequences({ sequences, next }, section) {
   setParts(section.querySelector('.note'), ...(restarts.length ? [explanation, ...restarts] : []));
 }
 
+// oneLease and oneSequence read a single name as a list, which is empty if nothing has that name.
+export const oneLease = (holder = '') => async (name, signal) => {
+  const { body, stale } = await readLease(name, signal);
+  return { body: { leases: body.holder?.toLowerCase().includes(holder.toLowerCase()) ? [body] : [] }, stale };
+};
+
+export const oneSequence = (name, signal) => read(item('sequences', name), signal).then(
+  ({ body, stale }) => ({ body: { sequences: [body] }, stale }),
+  (error) => {
+    if (error.code !== 'sequence-unknown') throw error;
+    return { body: { sequences: [] }, stale: error.stale };
+  });
+
 // list returns a loader for one page of the items in a response's field. id is the field by which they are sorted. It
-// lists only those that keep accepts, if that is given, and those that the API key may read.
-export function list(field, id, keep) {
-  let prefixes;
+// lists only those that keep accepts, if that is given, and those that the API key may read. one reads a name that the
+// API key may read without its prefix.
+export function list(field, id, { keep, one } = {}) {
+  let parts;
   return async (path, signal, section) => {
     const [route, fields] = path.split('?'), prefix = new URLSearchParams(fields).get('prefix');
-    const load = () => search({ route, fields, field, id, keep, section, signal }, prefixes ?? [prefix]);
+    const load = () => search({ route, fields, field, id, keep, one: parts && one, section, signal }, parts ?? [prefix]);
     return load().catch(async (error) => {
-      if (prefixes) throw error;
-      prefixes = await readablePrefixes(error, prefix, section, signal);
+      if (parts) throw error;
+      parts = await readableParts(error, { prefix, names: Boolean(one) }, section, signal);
       return load();
     });
   };
 }
 
-// search fills a page from each prefix in turn. A request examines a limited number of items, so that may take
-// several. A long search is refreshed less often.
-async function search({ route, fields, field, id, keep, section, signal }, prefixes) {
+// byteOrder returns a text that sorts as the node sorts the name.
+const byteOrder = (name) => String.fromCharCode(...utf8(name));
+
+// search fills a page from each prefix or single name in turn. A request examines a limited number of items, so that may
+// take several. A long search is refreshed less often.
+async function search({ route, fields, field, id, keep, one, section, signal }, parts) {
   const query = new URLSearchParams(fields), progress = section.querySelector('.progress'), items = [];
   let requests = 0, stale = false;
   const result = (next) => {
     setText(progress, requests > 1 ? `This list is refreshed every ${requests} s.` : '');
     return { body: { [field]: items.slice(0, pageSize), next }, stale, pause: requests * second };
   };
-  for (const prefix of prefixes) {
-    query.set('prefix', prefix);
+  for (const part of parts) {
+    const single = one && !part.endsWith('/');
+    if (single && byteOrder(part) <= byteOrder(query.get('after'))) continue;
+    query.set('prefix', part);
     for (let next, more = true; more; more = Boolean(next)) {
       if (!keep) query.set('limit', Math.max(1, pageSize - items.length));
-      const page = await read(`${route}?${query}`, signal);
+      const page = await (single ? one(part, signal) : read(`${route}?${query}`, signal));
       [requests, stale, next] = [requests + 1, stale || page.stale, page.body.next];
       items.push(...page.body[field].filter(keep || Boolean));
       if (items.length > pageSize || (next && items.length === pageSize)) return result(items[pageSize - 1][id]);

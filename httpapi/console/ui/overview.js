@@ -63,6 +63,8 @@ export function showCluster(response, section) {
 
 export function showOverview({ totals, traffic, contended, may_transfer }, section) {
   for (const name of ['leases', 'waiters', 'sessions', 'sequences']) setText($(`total-${name}`), count(totals[name]));
+  $('restored').hidden = !totals.restored_leases;
+  setText($('total-restored'), plural(totals.restored_leases ?? 0, 'lease'));
   const series = (field) => traffic.map((sample) => sample[field]);
   chart($('rate'), '/s', { all: series('rate'), errors: series('error_rate') });
   chart($('latency'), ' ms', { p50: series('p50_ms'), p99: series('p99_ms') });

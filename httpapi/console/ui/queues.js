@@ -1,6 +1,9 @@
 // The queue of a resource or pool, and a pool's slots. A pool is not stored, so only the names of its slots reveal one.
 import { item, read } from './api.js';
-import { anchor, count, duration, fill, maxRows, plural, setParts, setText, truncation, vacancy } from './render.js';
+import { remark } from './records.js';
+import {
+  $, anchor, count, dateTime, duration, ending, fill, maxRows, plural, setParts, setText, truncation, vacancy,
+} from './render.js';
 import { holderLink, resourceLink, tokenLink } from './view.js';
 
 const maxSlots = 1024;
@@ -41,13 +44,17 @@ export function showQueue({ waiters, pool, pooled, forbidden }, section) {
   section.classList.toggle('direct', waiters.some((w) => !w.limit));
 }
 
-export function showSlots({ slots }, section) {
+export function showSlots({ slots, past = [] }, section) {
   const blocked = Object.entries(Object.groupBy(slots.filter((s) => !s.token), (s) => s.reason))
     .map(([reason, all]) => `${count(all.length)} in a ${reason === 'min-hold' ? 'minimum hold' : 'lock delay'}`);
   const held = `${plural(slots.filter((s) => s.token).length, 'slot')} held`;
   setText(section.querySelector('h2'), [held, ...blocked].join(' · ') + truncation(slots));
   fill(section.querySelector('table'), slots.slice(0, maxRows), (s) => s.resource, (s) => [
     resourceLink(s.resource), s.token ? holderLink(s.holder) : vacancy(s.reason), s.token ? tokenLink(s.token) : '',
-    duration(s.remaining_ms),
+    duration(s.taken_ms ?? s.remaining_ms), remark(s),
+  ]);
+  fill($('past'), past, (g) => `${g.token} ${g.resources[0]}`, (g) => [
+    resourceLink(g.resources[0]), holderLink(g.holder), tokenLink(g.token), dateTime(g.granted_at),
+    g.ended_at ? duration(Math.max(0, Date.parse(g.ended_at) - Date.parse(g.granted_at))) : '–', ending(g),
   ]);
 }

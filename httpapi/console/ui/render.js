@@ -5,6 +5,8 @@ export const $ = (id) => document.getElementById(id);
 export const second = 1000;
 export const utc = () => `${new Date().toISOString().slice(11, 19)} UTC`;
 export const dateTime = (iso) => iso.slice(5, 19).replace('T', ' ');
+export const fullTime = (iso) => `${iso.slice(0, 19).replace('T', ' ')} UTC`;
+export const utf8 = (text) => [...new TextEncoder().encode(text)];
 export const count = (n) => n.toLocaleString('en');
 export const plural = (n, noun) => `${count(n)} ${noun}${n === 1 ? '' : 's'}`;
 
@@ -20,6 +22,10 @@ export function duration(ms) {
 
 // outcome words the state of a token, or the type of an event.
 export const outcome = (name) => ({ restored: 'ended by a restore', session_ended: 'ended with its session' })[name] ?? name;
+
+// ending words the state of a grant, with who revoked it and why.
+export const ending = ({ state, restored, revoked_by, note }) =>
+  outcome(state) + (restored ? ', restored' : '') + (revoked_by ? ` by ${revoked_by}` : '') + (note ? `: ${note}` : '');
 
 // vacancy words why a resource has no lease.
 export const vacancy = (reason) => ({ 'min-hold': 'in its minimum hold', lock_delay: 'in its lock delay' })[reason] ?? 'not held';
@@ -44,9 +50,13 @@ export const element = (tag, text = '', properties = {}) =>
 
 export const anchor = ([text, href]) => element('a', text, { href });
 
+// A shell must get the characters that are invisible, or that copying can change, and not what printable shows for them.
+const invisible = /[[\p{Cf}\p{Z}]--[ ]]+/gv;
+const spell = (text) => `'"$(printf '${utf8(text).map((byte) => `\\${byte.toString(8)}`).join('')}')"'`;
+
 // command returns a command line for a POSIX shell. words come before the name, and rest after it.
 export function command(words, name, ...rest) {
-  const quoted = /^[\w./:@-]+$/.test(name) ? name : `'${name.replaceAll("'", "'\\''")}'`;
+  const quoted = /^[\w./:@-]+$/.test(name) ? name : `'${name.replaceAll("'", "'\\''").replace(invisible, spell)}'`;
   return element('code', ['highwater', words, ...(name.startsWith('-') ? ['--'] : []), quoted, ...rest].join(' '));
 }
 

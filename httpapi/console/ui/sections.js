@@ -46,6 +46,7 @@ async function repeat(section, path, update, signal) {
       const { seen } = section.dataset;
       const sentences = [`${error.message}.`, error.stale && staleWarning, seen && `Last updated at ${seen}.`];
       report(section, sentences.filter(Boolean).join(' '), true);
+      section.classList.toggle('invalid', error.status === 400);
       if (error.status === 403) { // each retry would add a line to the audit log
         section.classList.toggle('forbidden', !seen);
         return dispatchEvent(new CustomEvent('forbidden', { detail: signal }));
@@ -55,16 +56,17 @@ async function repeat(section, path, update, signal) {
   }
 }
 
-// readablePrefixes handles the error of a request for all names under a prefix. If that was forbidden, it returns the
-// longer prefixes that the API key may read, in order and without overlap. If there are none, it throws the error.
-export async function readablePrefixes(error, prefix, section, signal) {
+// readableParts handles the error of a request for all names under a prefix. If that was forbidden, it returns the
+// longer prefixes that the API key may read, and with names also the single names, in order and without overlap. If
+// there are none, it throws the error.
+export async function readableParts(error, { prefix, names }, section, signal) {
   if (error.status !== 403) throw error;
   const { may_read = [] } = await read('v1/inspect/overview', signal).then(({ body }) => body, () => ({}));
-  const longer = may_read.filter((name) => name.endsWith('/') && name.startsWith(prefix) && name !== prefix);
-  if (!longer.length) throw error;
+  const parts = may_read.filter((part) => part.startsWith(prefix) && (part.endsWith('/') ? part !== prefix : names && part !== '*'));
+  if (!parts.length) throw error;
   section.classList.add('narrowed');
   dispatchEvent(new CustomEvent('forbidden', { detail: signal }));
-  return longer.filter((name) => !longer.some((other) => other !== name && name.startsWith(other)));
+  return parts.filter((part) => !parts.some((other) => other !== part && other.endsWith('/') && part.startsWith(other)));
 }
 
 // poll returns an updater that loads a path and shows the result. load may ask for a longer pause.

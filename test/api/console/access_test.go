@@ -54,9 +54,9 @@ func TestConsoleShowsAKeyWhatItMayRead(t *testing.T) {
 	b.see("#access", "may read only: exports/0, invoices/, invoices/late/, refunds/")
 	b.click("#leases [data-label=Holder] a")
 	b.until(`$('#holder').value === 'billing' && $('#leases tbody').rows.length === 25`)
-	b.see("#leases", "refunds/1")
+	b.see("#leases tbody tr", "exports/0") // a permission for a single name
 	b.click("#leases .next")
-	b.until(`$('#leases tbody').rows.length === 1 && $('#leases th a').text === 'refunds/2'`)
+	b.until(`$('#leases tbody').rows.length === 2 && $('#leases th a').text === 'refunds/1'`)
 	b.click("#access a:last-child")
 	b.until(`$('#holder').value === 'billing' && $('#leases tbody').rows.length === 2`)
 	b.miss("#access", "may read")
@@ -67,6 +67,7 @@ func TestConsoleShowsAKeyWhatItMayRead(t *testing.T) {
 	b.see("#events", "refunds/2")
 
 	b.open(n.url("#resource=exports/0"))
+	b.see("#runs", "which your API key may not read")
 	b.see("#queue", "a queue that your API key may not read")
 	b.open(n.url("#resource=secret"))
 	b.see("#lease", "Permission denied")

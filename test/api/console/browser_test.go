@@ -25,7 +25,8 @@ type browser struct {
 	session string
 }
 
-func newBrowser(t *testing.T) *browser {
+// newBrowser starts Chromium, with env added to its environment.
+func newBrowser(t *testing.T, env ...string) *browser {
 	t.Helper()
 	const program = "chromium-headless-shell"
 	testkit.Requires(t, program)
@@ -35,6 +36,7 @@ func newBrowser(t *testing.T) *browser {
 	out, responses, err := os.Pipe()
 	b.check(err)
 	cmd := exec.Command(program, "--no-sandbox", "--disable-gpu", "--remote-debugging-pipe")
+	cmd.Env = append(os.Environ(), env...)
 	cmd.ExtraFiles = []*os.File{commands, responses}
 	chromium := testkit.Start(t, cmd)
 	commands.Close()

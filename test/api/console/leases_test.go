@@ -87,6 +87,10 @@ func lockDelayIsShown(b *browser, n *realNode) {
 	b.check(postUntilAccepted(b.t.Context(), n.url("v1/leases/held-and-delayed"), "", "held-and-delayed", body))
 	b.open(n.url("#resource=held-and-delayed"))
 	b.see("#lease", "until the minimum hold ends, and any lock delay too")
+	b.until(`/^Nobody can acquire it for \d+ s: its minimum hold has \d+ s left, and its lock delay/.test($('#summary').innerText)`)
+	b.click("#revoke")
+	b.see("#dialog", "because its lock delay cannot be revoked")
+	b.click("#cancel")
 	runShownCommand(b, n)
 	b.see("#lease", "in its lock delay")
 }
@@ -137,7 +141,7 @@ func longNameBreaksNoOtherWord(b *browser, n *realNode) {
 		b.until(`$('html').scrollWidth <= 800 && [...$('%s tbody tr').cells].every((cell) => {
 			const text = document.createRange();
 			text.selectNodeContents(cell.querySelector('a') ?? cell);
-			return cell.textContent === %q || text.getClientRects().length === 1;
+			return ['', %q].includes(cell.textContent) || text.getClientRects().length === 1;
 		})`, table, name)
 	}
 	b.checkAccessible("long name")

@@ -62,3 +62,61 @@ func TestConsoleExplainsARestore(t *testing.T) {
 	b.click("#only-frozen a")
 	b.until(`$('#sequences tbody').rows.length === 25`)
 }
+
+// TestConsoleAnswersAnOperator runs the next two cases.
+
+func restoredLeasesAreExplained(o *operator) {
+	o.sh(`for name in $(highwater list --json | jq -r '.leases[].resource'); do highwater revoke $name || true; done
+		highwater acquire old/held --ttl 10m --min-hold 12h --lock-delay 1m --holder worker
+		highwater acquire old/pool --limit 1 --ttl 10m --min-hold 12h
+		highwater lock old/job --once today --wait 1m -- true
+		highwater sequence start invoice-numbers 1000
+		highwater snapshot save backup
+		highwater snapshot restore backup --yes
+		highwater acquire new --ttl 1h --wait 1m`)
+	o.visit("tab=overview")
+	o.see(".tiles", "Leases 4")
+	o.see("#restored", "3 leases from before a restore cannot be renewed")
+	o.checkAccessible("overview after a restore")
+	o.click("#restored a")
+	o.see("#leases", "their holders may still be working")
+	o.see("#leases [data-id='old/held']", "restored: cannot be renewed")
+	o.see("#leases", "finished run today of old/job (restored")
+	o.until(`$('#leases tbody').rows.length === 3`)
+	o.checkAccessible("restored leases")
+
+	o.click("#leases [data-id='old/held'] [data-label=Token] a")
+	o.see("#grant", "cannot be renewed")
+	o.see("#successors [data-label='Taken for']", "11 h")
+	o.click("#successors th a")
+	o.see("#summary", "the resource is taken for 11 h")
+	o.see("#lease", "Its holder may still be working")
+	o.miss("#lease", "reservation")
+	o.checkAccessible("restored lease")
+	o.click("#revoke")
+	for _, text := range []string{"may still be working", "can run twice", "its lock delay cannot be revoked"} {
+		o.see("#dialog", text)
+	}
+	o.checkAccessible("revocation of a restored lease")
+	o.click("#confirm")
+	o.see("#lease", "in its lock delay")
+
+	o.visitResource("old/pool")
+	o.see("#slots [data-label='Taken for']", "11 h")
+	o.see("#slots", "restored: cannot be renewed")
+	o.prints("highwater revoke old/pool/0", "its holder may still be working")
+	o.visitResource("old/job/.done/today")
+	o.see("#lease", "cannot be prolonged")
+	o.miss("#lease", "still be working")
+}
+
+func keySeesItsOneSequence(o *operator) {
+	o.visit("tab=overview")
+	o.click("#logout")
+	o.enter("#key", o.key(oneSequence))
+	o.see("#health", "1 frozen sequence")
+	o.click("#frozen a")
+	o.see("#sequences", "highwater sequence start invoice-numbers VALUE")
+	o.until(`$('#sequences tbody').rows.length === 1`)
+	o.checkAccessible("one sequence")
+}

@@ -54,7 +54,7 @@ func TestConsoleShowsPoolsVersionsAndWarnings(t *testing.T) {
 	b.see("#nodes", "no, not responding: timed out 0 v0.15.0 n2:8400 [::1]:8401")
 	b.see("header", "Stop refreshing")
 	b.open(server.URL + "/#resource=exports")
-	b.see("#slots", "1 slot held · 1 in a lock delay Slot Holder Token Time left exports/2 w2 7 5 s exports/10 in its lock delay 9 s")
+	b.see("#slots", "1 slot held · 1 in a lock delay Slot Holder Token Taken for exports/2 w2 7 5 s exports/10 in its lock delay 9 s")
 	b.see("#queue", "Pool limit 1 late 1 s n1 11")
 	b.checkAccessible("pool")
 }

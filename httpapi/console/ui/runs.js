@@ -1,0 +1,55 @@
+// The recorded runs of a job. Only its records reveal a job, so the page of every resource looks for them.
+import { local, read, url } from './api.js';
+import { recordOf } from './records.js';
+import { anchor, duration, fill, fullTime, maxRows, plural, second, setParts, setText, truncation, utf8 } from './render.js';
+import { holderLink, resourceLink, to } from './view.js';
+
+const maxName = 512; // bytes
+
+// readRuns returns a loader for a job's runs, newest first. It also counts the other records, which are Celery's.
+export function readRuns(job) {
+  const prefix = `${job}/.done/`;
+  let forbidden = false; // not asked again, because each refusal adds a line to the audit log
+  return async (_, signal) => {
+    const leases = [];
+    let requests = 0, stale = false;
+    try {
+      for (let after = '', more = !forbidden && utf8(prefix).length < maxName; more; more = Boolean(after)) {
+        const page = await read(url('leases', { prefix, after, limit: 1000, ...local }), signal);
+        [requests, stale, after] = [requests + 1, stale || page.stale, page.body.next];
+        leases.push(...page.body.leases);
+      }
+    } catch (error) {
+      if (error.status !== 403) throw error;
+      forbidden = true;
+    }
+    const records = leases.map((l) => ({ ...l, ...recordOf(l) })).filter((r) => r.job === job);
+    const runs = records.filter((r) => r.kind === 'run').sort((a, b) => b.token - a.token);
+    const body = { runs, others: records.length - runs.length, prefix, forbidden };
+    return { body, stale, pause: Math.max(1, requests) * second };
+  };
+}
+
+export function showRuns({ runs, others, prefix, forbidden }, section) {
+  setText(section.querySelector('h2'), runs.length ? `${plural(runs.length, 'recorded run')}${truncation(runs)}` : '');
+  fill(section.querySelector('table'), runs.slice(0, maxRows), (r) => r.resource, (r) => [
+    [r.id, resourceLink(r.resource)[1]], holderLink(r.holder), fullTime(r.granted_at), duration(r.remaining_ms),
+  ]);
+  const note = section.querySelector('.note');
+  if (forbidden) setText(note, `If this is a job, its runs are recorded under ${prefix}, which your API key may not read.`);
+  else if (others) setParts(note, 'Celery keeps ', anchor([plural(others, 'record'), to({ tab: 'leases', prefix })]), ' here.');
+  else if (runs.length) setText(note, '');
+  else {
+    setText(note, 'No run is recorded. If this is a job of lock --once or run_once, no run has succeeded, or its record '
+      + 'has expired or was revoked. The holders below may have failed or skipped.');
+  }
+}
+
+// creditRuns gives each grant the name of the run that succeeded under it, if any. That is the host's last grant before
+// its record. Both lists are newest first.
+export function creditRuns(grants, runs) {
+  for (const run of runs) {
+    const grant = grants.find((g) => g.token < run.token && g.holder === run.holder);
+    if (grant) grant.run = run.id;
+  }
+}

@@ -1,0 +1,99 @@
+package console
+
+import (
+	"os"
+	"path/filepath"
+
+	"github.com/highwater/highwater/internal/testkit"
+)
+
+// TestConsoleAnswersAnOperator runs these cases.
+
+const backupJob = "highwater lock cron/backup --wait 1m --once "
+
+func jobListsItsRuns(o *operator) {
+	o.sh(backupJob + "2027-01-08 --holder failing -- false || true")
+	o.visitResource("cron/backup")
+	o.see("#history", "failing")
+	o.see("#runs", "No run is recorded")
+	o.checkAccessible("job without a success")
+
+	// A host that has waited takes the lease before it finds the record.
+	finish := filepath.Join(o.t.TempDir(), "finish")
+	runner := testkit.Start(o.t, o.command(backupJob+"2027-01-08 --holder host-a -c 'until [ -e "+finish+" ]; do sleep 0.05; done'"))
+	o.see("#lease", "holder host-a")
+	skipper := testkit.Start(o.t, o.command(backupJob+"2027-01-08 --holder skipping -- false"))
+	o.see("#queue", "1 skipping")
+	o.check(os.WriteFile(finish, nil, 0o600))
+	runner.Wait(o.t)
+	skipper.Wait(o.t)
+	o.see("#runs", "1 recorded run Run Succeeded on At Forgotten in 2027-01-08 host-a 20")
+	o.miss("#runs", "No run is recorded")
+	o.until(`$('#runs').offsetTop < $('#history').offsetTop`)
+	o.until(`[...$('#history tbody').rows].map(({cells}) => cells[0].innerText + ': ' + cells[5].innerText).join() === %q`,
+		"skipping: none recorded,host-a: 2027-01-08 succeeded,failing: none recorded")
+
+	o.sh(backupJob + "2027-01-07 --holder host-b -- true")
+	o.see("#runs tbody tr", "2027-01-07 host-b") // the newest, whatever its name
+	o.checkAccessible("job")
+	checkDarkPhone(o.browser)
+}
+
+func recordAllowsARerun(o *operator) {
+	const job = "highwater lock cron/report --once 2027-01-08 --wait 1m --holder host-a -- echo ran"
+	o.sh(job)
+	o.visit("tab=events&prefix=cron/report")
+	o.see("#events", "granted (record of a finished run) cron/report/.done/2027-01-08")
+	o.visit("tab=leases&prefix=cron/report")
+	o.see("#leases", "finished run 2027-01-08 of cron/report")
+	o.checkAccessible("list with a record")
+	o.click("#leases [data-label=Token] a")
+	o.see("#grant", "The run 2027-01-08 of cron/report succeeded on host-a at 20")
+	o.click("#successors [data-label=Note] a")
+	o.see("#runs", "2027-01-08 host-a")
+	o.click("#runs th a")
+	o.see("#lease", "The run 2027-01-08 of cron/report succeeded on host-a at 20")
+	o.see("#lease", "It is forgotten in 2")
+	o.miss("main", "reservation")
+	o.miss("main", "highwater revoke")
+	o.see("#revoke", "Allow a rerun")
+	o.checkAccessible("record")
+
+	o.click("#revoke")
+	o.see("#dialog", "Allow a rerun of 2027-01-08 of cron/report?")
+	o.see("#dialog", "the next host that starts this run repeats the job.")
+	o.miss("#dialog", "keeps running")
+	o.see("#confirm", "Allow a rerun")
+	o.checkAccessible("rerun dialog")
+	o.click("#confirm")
+	o.see("#notice", "Removed the record of the run 2027-01-08 of cron/report")
+	o.see("#lease", "The run 2027-01-08 of cron/report has no record")
+	o.prints(job, "ran")
+}
+
+// The console and the commands each have the rules, so this compares them.
+func celerysLeasesAreNamed(o *operator) {
+	for _, c := range []struct{ name, metadata, label, verb string }{
+		{".done/0123456789abcdef0123456789abcdef", `{"token":7}`, "record of a coalesced run", "Allow a rerun"},
+		{".done/id/0.0.0", `{"token":0}`, "record of an ended job", "Allow a rerun"},
+		{".done/id-of-v0.17.0", `{"token":0}`, "record of an ended job", "Allow a rerun"},
+		{".started/id/0.0.0", `{"runs":2}`, "marker of a started job", "Revoke"},
+		{".ending/id/0.0.0", `{}`, "marker of an ending job", "Revoke"},
+	} {
+		name, label := "tasks/1/"+c.name, c.label+" on tasks/1"
+		o.sh("highwater acquire " + name + " --ttl 1h --metadata '" + c.metadata + "'")
+		o.prints("highwater get "+name, "Celery's "+label)
+		o.visit("tab=leases&prefix=" + name)
+		o.see("#leases", "Celery’s "+label)
+		o.click("#leases th a")
+		o.see("#lease", "This is Celery’s "+label)
+		o.miss("#lease", "reservation")
+		o.see("#revoke", c.verb)
+		o.click("#revoke")
+		o.see("#dialog", "Remove Celery’s "+label+"?")
+		o.click("#cancel")
+	}
+	o.visitResource("tasks/1")
+	o.see("#runs", "Celery keeps 3 records here")
+	o.miss("#runs", "recorded run")
+}
