@@ -142,11 +142,31 @@ func (c *applyCommand) Run(ctx context.Context, command *kong.Context, out *stre
 	case errors.Is(err, apply.ErrBusy):
 		out.fail(hint.With(err, "run the same command again when that one has finished"))
 		return exitStatus(exitBusy)
+	default:
+		return runError(ctx, err)
+	}
+}
+
+// runError drops the code of a node's or a file's error, which would select another exit code.
+func runError(ctx context.Context, err error) error {
+	switch {
+	case err == nil:
+		return nil
 	case ctx.Err() != nil:
 		return hint.With(errors.New("interrupted"), "run the same command again")
-	default: // without the code of a node's or a file's error, which would select another exit code
-		return hint.With(errors.New(errtext.Explain(err)), "%s", hint.Of(err))
 	}
+	return hint.With(errors.New(errtext.Explain(err)), "%s", hint.Of(err))
+}
+
+// confirmRun asks whether a run may begin.
+func confirmRun(ctx context.Context, out *streams) error {
+	if !isTerminal(os.Stdin) {
+		return hint.With(errors.New("the plan was not confirmed, so nothing was changed"), "without a terminal, add --yes")
+	}
+	if !agrees(ctx, out.Err, "Continue?") {
+		return errors.New("nothing was changed")
+	}
+	return nil
 }
 
 func (c *applyCommand) apply(ctx context.Context, out *streams, request apply.Request) error {
@@ -160,16 +180,16 @@ func (c *applyCommand) apply(ctx context.Context, out *streams, request apply.Re
 	if out.JSON && asks && isTerminal(os.Stdin) {
 		shown = &streams{Out: out.Err, Err: out.Err}
 	}
-	if err := printApplyPlan(shown, run.Result); err != nil {
+	if err := printApplyPlan(shown, run.Result, machineCells); err != nil {
 		return err
 	}
-	switch {
-	case c.DryRun:
+	if c.DryRun {
 		return cmp.Or(out.print(run.Result, func(io.Writer) {}), statusOf(run.Result))
-	case asks && !isTerminal(os.Stdin):
-		return hint.With(errors.New("the plan was not confirmed, so nothing was changed"), "without a terminal, add --yes")
-	case asks && !agrees(ctx, out.Err, "Continue?"):
-		return errors.New("nothing was changed")
+	}
+	if asks {
+		if err := confirmRun(ctx, out); err != nil {
+			return err
+		}
 	}
 	err = run.Execute(ctx)
 	if run.DirectoryChanged {
@@ -191,8 +211,10 @@ func (c *applyCommand) apply(ctx context.Context, out *streams, request apply.Re
 	return out.print(run.Result, func(w io.Writer) { fmt.Fprintln(w, "The machines match the directory, and the cluster is healthy.") })
 }
 
+func machineCells(n apply.Node) []string { return []string{n.ID, n.Host, n.Versions(), n.State} }
+
 // printApplyPlan prints nothing with --json, whose one value follows the run.
-func printApplyPlan(out *streams, r apply.Result) error {
+func printApplyPlan(out *streams, r apply.Result, cells func(apply.Node) []string) error {
 	if out.JSON {
 		return nil
 	}
@@ -203,7 +225,7 @@ func printApplyPlan(out *streams, r apply.Result) error {
 		if len(r.Plan) > 0 {
 			table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 			for _, n := range r.Nodes {
-				fmt.Fprintln(table, strings.TrimSpace(strings.Join([]string{n.ID, n.Host, n.Versions(), n.State}, "\t")))
+				fmt.Fprintln(table, strings.TrimSpace(strings.Join(cells(n), "\t")))
 			}
 			fmt.Fprintln(table)
 			table.Flush()

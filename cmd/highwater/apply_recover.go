@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -65,11 +66,13 @@ func (c *applyCommand) recovery(command *kong.Context, out *streams) (*apply.Rec
 		Marks: func(ctx context.Context, trust func() (*tls.Config, error)) ([]recovery.GuardMark, error) {
 			return readMarks(ctx, c.Guard, trust)
 		},
-		Show: func(plan *recovery.Plan) { c.showRecovery(out, plan) },
-		Confirm: func(ctx context.Context) bool {
-			return c.Resume || isTerminal(os.Stdin) && agrees(ctx, out.Err, "Is every guard and sequence named, so that the cluster may resume?")
-		},
+		Show:    func(plan *recovery.Plan) { showRecovery(out, plan, c.Resume) },
+		Confirm: func(ctx context.Context) bool { return mayResume(ctx, out, c.Resume) },
 	}, nil
+}
+
+func mayResume(ctx context.Context, out *streams, resume bool) bool {
+	return resume || isTerminal(os.Stdin) && agrees(ctx, out.Err, "Is every guard and sequence named, so that the cluster may resume?")
 }
 
 func (c *applyCommand) checkRecoveryFlags() error {
@@ -80,19 +83,26 @@ func (c *applyCommand) checkRecoveryFlags() error {
 		return lease.BadRequest("--recover", "cannot be combined with --abandon-recovery")
 	case c.FromBackup != "" && (err != nil || info.IsDir()):
 		return lease.BadRequest("--from-backup", "must be a file that exists, not %q", c.FromBackup)
-	case c.WithoutBackup && (c.FromBackup != "" || c.Survivor != ""):
-		return lease.BadRequest("--without-backup", "cannot be combined with --from-backup or --survivor")
-	case c.DiscardData && c.FromBackup == "" && !c.WithoutBackup:
-		return lease.BadRequest("--discard-data", "requires --from-backup or --without-backup")
 	case slices.Contains(c.Lost, c.Survivor):
 		return lease.BadRequest("--survivor", "must not name %s, which is --lost", c.Survivor)
 	}
-	return checkStarts(c.Sequence)
+	return cmp.Or(checkSource(c.Survivor, c.FromBackup, c.WithoutBackup, c.DiscardData), checkStarts(c.Sequence))
+}
+
+// checkSource validates the flags that say where a new cluster gets its state.
+func checkSource(survivor, fromBackup string, withoutBackup, discardData bool) error {
+	switch {
+	case withoutBackup && (fromBackup != "" || survivor != ""):
+		return lease.BadRequest("--without-backup", "cannot be combined with --from-backup or --survivor")
+	case discardData && fromBackup == "" && !withoutBackup:
+		return lease.BadRequest("--discard-data", "requires --from-backup or --without-backup")
+	}
+	return nil
 }
 
 // showRecovery prints with --json only what a user must see to answer the question.
-func (c *applyCommand) showRecovery(out *streams, plan *recovery.Plan) {
-	if out.JSON && (c.Resume || !isTerminal(os.Stdin)) {
+func showRecovery(out *streams, plan *recovery.Plan, resume bool) {
+	if out.JSON && (resume || !isTerminal(os.Stdin)) {
 		return
 	} else if out.JSON {
 		out = &streams{Out: out.Err, Err: out.Err}

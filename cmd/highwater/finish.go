@@ -159,14 +159,23 @@ func (f *finishRecovery) readFacts(ctx context.Context, c *client.Client) (facts
 
 func readMarks(ctx context.Context, targets []guards.Target, trust func() (*tls.Config, error)) (marks []recovery.GuardMark, _ error) {
 	for _, target := range targets {
-		target.Trust(trust)
-		mark, err := target.Floor(ctx)
+		mark, err := readMark(ctx, target, trust)
 		if err != nil {
-			return nil, hint.With(fmt.Errorf("--guard %s: %s", target, errtext.Explain(err)), "%s", target.Complete(hint.Of(err)))
+			return nil, guardError(target, err)
 		}
-		marks = append(marks, recovery.GuardMark{Target: target.String(), Mark: mark})
+		marks = append(marks, mark)
 	}
 	return marks, nil
+}
+
+func readMark(ctx context.Context, target guards.Target, trust func() (*tls.Config, error)) (recovery.GuardMark, error) {
+	target.Trust(trust)
+	mark, err := target.Floor(ctx)
+	return recovery.GuardMark{Target: target.String(), Mark: mark}, err
+}
+
+func guardError(target guards.Target, err error) error {
+	return hint.With(fmt.Errorf("--guard %s: %s", target, errtext.Explain(err)), "%s", target.Complete(hint.Of(err)))
 }
 
 func (f *finishRecovery) confirm(ctx context.Context, out *streams, plan *recovery.Plan) error {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// apply and deploy/helm/recover read these fields, so that they stop no node that has the only copy of the data.
+// apply and recover-kubernetes read these fields, so that they stop no node that has the only copy of the data.
 func TestJSONSaysThatANodesFilesHaveDisappeared(t *testing.T) {
 	t.Parallel()
 	n := startNodes(t, "--raft-timeout=1s")

@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+
+	"github.com/highwater/highwater/internal/durable"
 )
 
 // HasData reports whether a directory may hold a member's state. It opens no store, which a running node has locked.
@@ -27,5 +29,5 @@ func hasEntries(dir string) (bool, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
-	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" }), err
+	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !durable.IsSetAside(e.Name()) }), err
 }

@@ -298,7 +298,7 @@ func (c *cluster) volume(t *testing.T, claim string) string {
 	return c.VolumeDir(&object)
 }
 
-// loseVolumes halts the machines of pods, and empties their volumes. Kubernetes has not noticed when it returns.
+// loseVolumes halts the machines of pods, empties their volumes, and boots them again.
 func (c *cluster) loseVolumes(t *testing.T, pods ...string) {
 	t.Helper()
 	for _, pod := range pods {
@@ -310,6 +310,9 @@ func (c *cluster) loseVolumes(t *testing.T, pods ...string) {
 		for _, file := range files {
 			must(t, os.RemoveAll(file))
 		}
+	}
+	for _, pod := range pods {
+		c.Repair(pod)
 	}
 }
 

@@ -64,6 +64,18 @@ func TestEveryInstallRecordsThatTheClusterHasFormed(t *testing.T) {
 		c.sh(t, manual(t, "Uninstall", 1)[0]+"kubectl wait pods -l app.kubernetes.io/component=node --for=delete --timeout=5m\n"+helmInstall)
 		c.awaitEmptyPods(t)
 	})
+	row("RestoreBySelector", func(t *testing.T) {
+		c.sh(t, helmInstall)
+		c.awaitVoters(t, 3)
+		c.awaitRecord(t)
+		// Like a backup tool, this drops the owners, which get other UIDs.
+		c.sh(t, `kubectl get configmaps -l app.kubernetes.io/instance=highwater --field-selector metadata.name=highwater-formed -o json |
+			jq '.items[0] | .metadata |= {name, labels}' > ~/record.json
+			`+manual(t, "Uninstall", 1)[0]+`kubectl delete pvc --all; kubectl wait configmap/highwater-formed --for=delete --timeout=1m
+			kubectl create -f ~/record.json; `+helmInstall)
+		c.awaitEmptyPods(t)
+		c.awaitRecord(t)
+	})
 	row("ArgoCD", func(t *testing.T) {
 		if log := c.syncLikeArgoCD(t); !strings.Contains(log, "first install") {
 			t.Fatal("the first sync looked for a cluster")

@@ -26,7 +26,7 @@ const registry = "registry.invalid"
 const imageFile = "highwater.tar"
 
 func TestMain(m *testing.M) {
-	nodes.Isolate(prepare, "TestPlannedWorkCostsNoLease", "TestDisastersRepeatNothing", "TestEveryInstallRecordsThatTheClusterHasFormed",
+	nodes.Isolate(prepare, "TestPlannedWorkCostsNoLease", "TestDisastersRepeatNothing", "TestRecoveryLosesNothing", "TestEveryInstallRecordsThatTheClusterHasFormed",
 		"TestRefusalsAndHooksInHelm4", "TestMistakesLoseNoData", "TestPodsOutpaceDNSAndFollowTheirSecrets",
 		"TestWorkloadIdentityAdmitsAServiceAccount", "TestUpgradeFromTheLastRelease")
 	m.Run()

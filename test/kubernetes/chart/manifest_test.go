@@ -32,11 +32,12 @@ func TestPlainManifestFormsAClusterAndRecovers(t *testing.T) {
 	c.Break("highwater-1")
 	c.sh(t, `kubectl -n locks delete pvc/data-highwater-{0,1} pod/highwater-{0,1}
 		kubectl -n locks wait pod/highwater-2 --for=condition=Ready=false --timeout=5m`)
-	script = edit(t, regexp.MustCompile(`deploy/helm/recover [^,]*`).FindString(manifest), "NAMESPACE", "locks")
+	script = edit(t, regexp.MustCompile(`highwater recover-kubernetes [^,]*`).FindString(manifest), "NAMESPACE", "locks")
 	c.sh(t, script+" --yes")
 	c.ResolveIn("locks")
 	next := "HIGHWATER_API_KEY=$(head -n 1 ~/operator) highwater next orders --tls-ca ~/certs/ca.crt --endpoints https://highwater:8400"
 	c.refused(t, next, "paused")
 	c.sh(t, script+" --yes --resume")
 	c.sh(t, next)
+	c.sh(t, "kubectl -n locks exec highwater-0 -- highwater recover-volumes inspect | grep -E 'replaces\":.\"[0-9a-f]{32}'")
 }

@@ -4,11 +4,7 @@ package chart
 
 import (
 	"path/filepath"
-	"regexp"
-	"strings"
 	"testing"
-
-	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestMistakesLoseNoData(t *testing.T) {
@@ -20,23 +16,23 @@ func TestMistakesLoseNoData(t *testing.T) {
 	must(t, c.call("PUT", sequence, `{"start":1000}`, nil))
 
 	step(t, "DiscardingTheBackupsOwnCluster", func(t *testing.T) {
-		c.withoutRestart(t, threePods, func() { c.refused(t, discard, "a backup of the running cluster") })
+		c.withoutRestart(t, threePods, func() { c.refused(t, discard, "needs no recovery") })
 	})
 	step(t, "BackupInADataClaim", func(t *testing.T) {
 		c.refused(t, edit(t, discard, "backups/", "data-highwater-0/"), "would be set aside")
 	})
 	step(t, "MisspelledClaim", func(t *testing.T) {
-		c.refused(t, edit(t, discard, "backups/", "backup/"), "NotFound")
+		c.refused(t, edit(t, discard, "backups/", "backup/"), "there is no claim backup")
 	})
 	step(t, "MembersWereScaledAway", func(t *testing.T) {
 		c.sh(t, manual(t, "Uninstall", 1)[0]+"kubectl wait pods -l app.kubernetes.io/component=node --for=delete --timeout=5m")
 		c.sh(t, "helm install highwater deploy/helm/highwater --set replicas=1")
-		c.refused(t, recovery(t, "Recover from a lost quorum"), "a majority of the members has data", "No data was changed")
+		c.refused(t, recovery(t, "Recover from a lost quorum"), "a majority of the members has data", "nothing was changed")
 		c.sh(t, edit(t, manual(t, "Scale", 2)[1], " --wait", ""))
 		c.awaitVoters(t, 3)
 		must(t, c.call("POST", sequence, "{}", nil))
 	})
-	step(t, "RepeatedRebuildCanBeUndone", func(t *testing.T) {
+	step(t, "RetainedClaimHasNewerData", func(t *testing.T) {
 		c.sh(t, "kubectl scale statefulset highwater --replicas=2; kubectl wait pod/highwater-2 --for=delete --timeout=5m")
 		c.loseVolumes(t, "highwater-0", "highwater-1")
 		c.refused(t, rebuild, "highwater-2 has data, which may be newer")
@@ -44,16 +40,13 @@ func TestMistakesLoseNoData(t *testing.T) {
 		if kept, _ := filepath.Glob(c.volume(t, "data-highwater-2") + "/lost+found/highwater-*/stable.db"); len(kept) != 1 {
 			t.Fatalf("the data that was set aside is %q, want one copy", kept)
 		}
-		testkit.Within(t, patience, "the sequence to start", func() error { return c.call("PUT", sequence, `{"start":2000}`, nil) })
-
-		c.withoutRestart(t, threePods[:2], func() { c.refused(t, discard, "an earlier recovery has resumed that sequence at 20000") })
-		saved := regexp.MustCompile(`backups/(highwater-before-rebuild-\w+)`).FindStringSubmatch(c.sh(t, edit(t, discard, "=20000", "=30000")))
-		if saved == nil {
-			t.Fatal("the discarded cluster was not saved")
-		}
-		contents := c.sh(t, "highwater snapshot inspect "+c.volume(t, "backups")+"/"+saved[1])
-		if !strings.Contains(contents, "newer-than-the-backup") {
-			t.Fatal("the saved backup lacks the sequence")
-		}
+	})
+	step(t, "ReleaseWasInstalledByMistake", func(t *testing.T) {
+		c.sh(t, manual(t, "Uninstall", 1)[0]+"kubectl delete pvc data-highwater-{0,1,2}; kubectl wait configmap/highwater-formed --for=delete\n"+helmInstall)
+		c.awaitVoters(t, 3)
+		c.withoutRestart(t, threePods, func() { c.refused(t, discard, "installed by mistake") })
+		c.sh(t, edit(t, manual(t, "Rebuild into a release that was installed by mistake", 1)[0], "mistake.backup", "~/mistake.backup"))
+		c.sh(t, edit(t, recovery(t, "Rebuild in a new namespace"), "./FILE", "backups/highwater-daily"))
+		c.awaitVoters(t, 3)
 	})
 }

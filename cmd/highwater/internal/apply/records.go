@@ -57,7 +57,7 @@ func (r directoryRecord) knows(m *machineRecord) bool {
 }
 
 type record interface {
-	directoryRecord | machineRecord | lineage
+	directoryRecord | machineRecord | lineage | kubernetesRecord
 }
 
 var errNewerRecord = errors.New("was written by a newer release of highwater")

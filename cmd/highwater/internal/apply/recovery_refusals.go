@@ -1,9 +1,7 @@
 package apply
 
 import (
-	"cmp"
 	"fmt"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -19,9 +17,9 @@ func (f *facts) whyNotDown() (all []string) {
 	made := f.newCluster()
 	if id := f.workingNode(); id != "" && made.exists() {
 		return []string{id + " has a leader in another cluster than the recovered one: see Split brain in docs/incidents.md. " +
-			"To keep the recovered one, stop the other's nodes by hand"}
+			"To keep the recovered one, " + f.words().stopOther}
 	} else if id != "" {
-		return []string{id + " has a leader, so the cluster needs no recovery: omit --recover"}
+		return []string{id + " has a leader, so the cluster needs no recovery: " + f.words().needsNone}
 	}
 	for _, m := range usable(slices.Concat(f.machines, f.leaving)) {
 		isReplaced := made.hasLeader() && !made.isMember(m.id)
@@ -34,35 +32,6 @@ func (f *facts) whyNotDown() (all []string) {
 			all = append(all, fmt.Sprintf("%s runs although its files have disappeared, and may have the only copy of the data, but %s. "+
 				"Correct that. To give up its data, stop %[1]s by hand", m.id, f.cluster.whyNotServing(m.id)))
 		}
-	}
-	return all
-}
-
-// whyNotAccountedFor returns the machines that could continue as the old cluster.
-func (f *facts) whyNotAccountedFor() (all []string) {
-	for _, m := range slices.Concat(f.machines, f.leaving) {
-		switch {
-		case m.lost && m.failure == "":
-			all = append(all, m.id+" is not lost, because ssh reaches it: omit it from --lost")
-		case !m.lost && m.failure != "":
-			all = append(all, fmt.Sprintf("%s cannot be used: %s. Repair it or, if it will never boot with its data, add --lost %[1]s", m.id, m.failure))
-		case m.hasData && slices.Contains(f.leaving, m):
-			all = append(all, m.id+" has data, which may be the newest: remove it after the recovery")
-		case m.missingMount != "":
-			all = append(all, m.id+": "+m.adviceOnMount())
-		}
-	}
-	all = append(all, f.notLost...)
-	for _, n := range f.cluster.current.Nodes {
-		if f.machine(n.ID) == nil && !slices.Contains(f.Remove, n.ID) {
-			all = append(all, fmt.Sprintf("%s is a member, but not in the directory: add --remove %[1]s", n.ID))
-		}
-	}
-	if id := f.Recovery.Survivor; id != "" && f.machine(id) == nil {
-		all = append(all, fmt.Sprintf("--survivor: %s has no node %s", f.Dir, id))
-	}
-	if len(usable(f.machines)) == 0 && all == nil {
-		all = append(all, "every machine is lost: give the nodes new ones, with ID=HOST")
 	}
 	return all
 }
@@ -88,7 +57,7 @@ func (f *facts) whyNotFromSource() (all []string) {
 		}
 		holders := idsOf(f.where(hasData))
 		if holders == nil && f.rescued != nil && !resumes {
-			holders = []string{path.Join(f.Dir, rescuedDir)}
+			holders = []string{f.rescueDir}
 		}
 		for _, holder := range holders {
 			all = append(all, recovery.MayBeNewer(holder))
@@ -99,40 +68,22 @@ func (f *facts) whyNotFromSource() (all []string) {
 
 // whyNotBegin returns what else keeps a recovery from making a new cluster.
 func (f *facts) whyNotBegin() (all []string) {
-	machines, skews := usable(f.machines), []time.Duration{0}
-	for _, m := range machines {
+	skews := []time.Duration{0}
+	for _, m := range usable(f.machines) {
 		skews = append(skews, m.skew)
-		if m.check.level != machines[0].check.level {
-			all = append(all, m.id+": a recovery needs the same feature level on every machine: add --package")
-		}
 	}
 	if spread := slices.Max(skews) - slices.Min(skews); spread > maxClockSkew && f.Recovery.TokenFloor == 0 {
 		all = append(all, fmt.Sprintf("the clocks of the machines and yours differ by %v, and new tokens are derived from them: "+
 			"correct them, or see Choose a token floor in docs/operate/backups.md, and add --token-floor", spread.Round(time.Second)))
 	}
-	switch level := machines[0].check.level; f.source() {
-	case fromSurvivor:
-		if level < f.featureLevel() {
-			all = append(all, fmt.Sprintf("that binary does not support the cluster's feature level, %d", f.featureLevel()))
-		} else if level > f.featureLevel() && f.featureLevel() > 0 && !f.RaiseFeatureLevel {
-			all = append(all, fmt.Sprintf("that binary lets the feature level rise above %d, which makes a rollback impossible: "+
-				"add --raise-feature-level, or give --package the earlier release", f.featureLevel()))
-		}
-	case fromBackup:
-		all = append(all, f.whyNotFromBackup(level)...)
-	case fromNothing:
-		all = append(all, f.whyNotFromNothing()...)
+	if f.source() != fromBackup {
+		return all
 	}
-	return all
-}
-
-func (f *facts) whyNotFromBackup(level int) (all []string) {
-	if f.backup.level > level {
-		all = append(all, fmt.Sprintf("--from-backup: it needs feature level %d, which that binary does not support: add --package", f.backup.level))
+	if f.backup.level > usable(f.machines)[0].check.level {
+		all = append(all, fmt.Sprintf("--from-backup: it needs feature level %d, %s", f.backup.level, f.words().needsLevel))
 	}
-	if known := f.oldClusters(); known != nil && !slices.Contains(known, f.backup.clusterID) {
-		all = append(all, fmt.Sprintf("--from-backup: it is from another cluster, %s. If this one had that ID before a recovery by hand, "+
-			`add it to "clusters" in %s`, f.backup.clusterID, directoryLineageFile))
+	if known := f.oldClusters(); known != nil && !slices.Contains(slices.Concat(known, f.namedClusters), f.backup.clusterID) {
+		all = append(all, fmt.Sprintf("--from-backup: it is from another cluster, %s. %s", f.backup.clusterID, f.words().nameCluster))
 	}
 	return all
 }
@@ -147,17 +98,6 @@ func (f *facts) oldClusters() []string {
 		return nil
 	}
 	return known.Clusters
-}
-
-func (f *facts) whyNotFromNothing() (all []string) {
-	for _, m := range f.where(func(m *machine) bool { return m.lost }) {
-		all = append(all, fmt.Sprintf("--without-backup needs every node: give %s a new machine with %[1]s=HOST, or add --remove %[1]s", m.id))
-	}
-	floor := cmp.Or(usable(f.machines)[0].nextSettings()["HIGHWATER_TOKEN_FLOOR"], "auto")
-	if floor != "auto" && len(f.marks) == 0 && f.Recovery.TokenFloor == 0 {
-		all = append(all, "the nodes have HIGHWATER_TOKEN_FLOOR, so their tokens would repeat: add --guard or --token-floor")
-	}
-	return all
 }
 
 // whyNotContinue keeps a repeated command from skipping a part of its request silently.
@@ -199,12 +139,4 @@ func (f *facts) whyStartsRepeat(continues bool) (all []string) {
 		}
 	}
 	return all
-}
-
-// whyNotAbandon returns why the old cluster cannot simply be started again, or "".
-func (f *facts) whyNotAbandon() string {
-	if record := f.lineage.Recovery; !f.abandons() || record.isHarmless() {
-		return ""
-	}
-	return "--abandon-recovery: the recovery may have changed the nodes' data already: to finish it, use --recover instead"
 }

@@ -39,8 +39,9 @@ type simCluster struct {
 	simState
 
 	// replaces is the cluster that was lost before this one began, or nil.
-	replaces *simCluster
-	finished bool // its recovery
+	replaces   *simCluster
+	finished   bool // its recovery
+	hasGranted bool
 }
 
 const simSequence = "invoices"
@@ -101,6 +102,9 @@ func autoFloor() lease.Token { return lease.Token(1e14 + time.Now().UnixMilli())
 
 // advance lets systemd and the nodes do what they do by themselves.
 func (s *sim) advance() {
+	if s.kube != nil {
+		s.reconcile()
+	}
 	for _, m := range slices.Concat(s.machines, s.abandoned) {
 		if m.off && !m.bootsAt.IsZero() && time.Now().After(m.bootsAt) {
 			s.boot(m)
@@ -136,7 +140,8 @@ func (s *sim) advanceCluster(c *simCluster) {
 		if !m.isUp() {
 			m.upSince, m.lastUp, m.version = now, now, m.process.version
 		}
-		m.voter = m.voter || c.grants() && now.Sub(m.upSince) > promotionTime && !m.neverCatchesUp
+		isSecond := s.kube != nil && c.leader != nil && c.hasQuorum(func(v *simMember) bool { return v == c.leader }) // even during a pause
+		m.voter = m.voter || (c.grants() || isSecond) && now.Sub(m.upSince) > promotionTime && !m.neverCatchesUp
 		lowest = min(lowest, m.process.level)
 	}
 	s.elect(c)
@@ -165,6 +170,7 @@ func (s *sim) issue(c *simCluster) {
 		c.lastValue++
 	}
 	s.checkGrant(c)
+	c.hasGranted = true
 }
 
 func (s *sim) elect(c *simCluster) {

@@ -95,7 +95,12 @@ func (s *sim) endFaults() {
 func (r *simRun) strike() {
 	for len(r.faultsAt) > 0 && r.faultsAt[0] <= r.steps {
 		r.faultsAt = r.faultsAt[1:]
-		r.causeFault(oneOf(r.sim, r.machines...))
+		m := oneOf(r.sim, r.machines...)
+		if r.kube != nil {
+			r.causePodFault(m)
+		} else {
+			r.causeFault(m)
+		}
 	}
 	r.steps++
 }

@@ -80,6 +80,9 @@ type simProcess struct {
 }
 
 func (s *sim) machine(id string) *simMachine {
+	if s.kube != nil {
+		return s.machineAt(id)
+	}
 	number, _ := strconv.Atoi(id[1:])
 	for len(s.machines) < number {
 		n := len(s.machines) + 1

@@ -27,6 +27,7 @@ type simRun struct {
 	sshDown, apiDown map[*simMachine]bool
 	misrouted        map[string]*simMachine // where ssh leads instead, by node ID
 	connections      []*simConnection
+	namespace        *simNamespace // in their place, on Kubernetes
 	steps            int
 	faultsAt         []int             // the steps before which a fault strikes
 	after            func(text string) // is called after each change, for a scripted fault
@@ -54,7 +55,9 @@ func (s *sim) newRun(request Request) *simRun {
 func (r *simRun) changed(text string) {
 	r.changes++
 	r.note("run %d: %s", r.number, text)
-	r.checkLocks(text)
+	if r.kube == nil {
+		r.checkLocks(text)
+	}
 	if r.after != nil {
 		r.after(text)
 	}
@@ -217,6 +220,9 @@ func (s *sim) readNodes() map[string]setup.Files {
 }
 
 func (s *sim) nodeIDs() (ids []string) {
+	if s.kube != nil {
+		return s.kube.podNames
+	}
 	entries, err := os.ReadDir(s.dir)
 	testkit.Must(s.t, err)
 	for _, entry := range entries {

@@ -246,7 +246,7 @@ func (s *sim) checkGrant(c *simCluster) {
 		return
 	case c != s.simCluster:
 		s.violate("recovery rule 2: %s grants, although it has been replaced", c.id)
-	case c.replaces != nil && (!c.finished || !s.confirmed || c.lastToken <= s.mark):
+	case c.replaces != nil && !c.hasGranted && (!c.finished || !s.confirmed || c.lastToken <= s.mark):
 		s.violate("recovery rule 3: %s grants before its recovery is finished", c.id)
 	case c.lastToken <= s.highestToken || !c.frozen && c.lastValue <= s.highestValue:
 		s.violate("recovery rule 1: %s has issued a token or a value twice", c.id)
@@ -260,11 +260,11 @@ func (r *simRun) checkRecovery(m *simMachine, data *simData) {
 	if r.recovered != nil && r.recovered != m && !r.recovered.gone {
 		r.violate("recovery rule 5: both %s and %s were recovered", r.recovered.id, m.id)
 	}
-	if r.recovered == m && r.term > 0 {
+	if r.recovered == m && r.term > 0 && (r.finished || !r.wasJustSynced()) {
 		r.violate("recovery rule 5: %s was recovered again after it had run", m.id)
 	}
 	for _, other := range r.machines {
-		if other.process != nil && slices.Contains(r.nodeIDs(), other.id) {
+		if other.process != nil && slices.Contains(r.nodeIDs(), other.id) && !r.wasJustSynced() {
 			r.violate("recovery rule 2: %s runs while %s is recovered", other.id, m.id)
 		}
 		if theirs := other.disk; data != nil && theirs != nil && !other.gone && !theirs.corrupt && r.request.Recovery.Survivor == "" &&
@@ -292,10 +292,10 @@ func (r *simRun) checkNothingNewerWasRescued(clusterID string, index uint64) {
 
 // checkSetAside is the rest of recovery rule 4.
 func (r *simRun) checkSetAside(m *simMachine) {
-	if m.active || m.enabled {
+	if r.kube == nil && (m.active || m.enabled) || m.process != nil {
 		r.violate("recovery rule 4: the data of %s is moved while it may run", m.id)
 	}
-	if m.disk.cluster == r.simCluster && r.recovered != nil && r.term > 0 {
+	if m.disk.cluster == r.simCluster && r.recovered != nil && r.term > 0 && (r.finished || !r.wasJustSynced()) {
 		r.violate("recovery rule 4: %s loses the new cluster's data", m.id)
 	}
 }

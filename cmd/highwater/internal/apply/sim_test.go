@@ -2,6 +2,7 @@ package apply
 
 // The files sim_*_test.go run the real planner and executor, with a real directory, against a model of the machines and
 // the cluster, in simulated time. A seed picks the cluster, the requests and the faults. sim_rules_test.go has the rules.
+// sim_kubernetes*_test.go put pods and claims in place of the machines.
 
 import (
 	"context"
@@ -80,6 +81,7 @@ type sim struct {
 	// tellsOldNodes means that a node of a replaced cluster exits once it reaches the new one.
 	tellsOldNodes bool
 	simLedger
+	kube                *simSet // nil unless the machines are pods
 	lastFault, pausedAt time.Time
 
 	runs      int

@@ -25,21 +25,24 @@ type fakeAPIServer struct {
 	forbidden atomic.Bool
 	requests  atomic.Int64
 	owners    atomic.Pointer[[]ownerReference] // of the ConfigMap
+	labels    atomic.Pointer[map[string]string]
 }
 
 func (s *fakeAPIServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.requests.Add(1)
 	var object struct {
 		Metadata struct {
-			Owners []ownerReference `json:"ownerReferences"`
+			Owners []ownerReference  `json:"ownerReferences"`
+			Labels map[string]string `json:"labels"`
 		} `json:"metadata"`
 	}
 	if s.forbidden.Load() || r.Header.Get("Authorization") != "Bearer secret" {
 		w.WriteHeader(http.StatusForbidden)
 	} else if r.URL.Path == "/api/v1/namespaces/locks/configmaps/my-locks-formed" && json.UnmarshalRead(r.Body, &object) == nil {
+		s.labels.Store(&object.Metadata.Labels)
 		s.owners.Store(&object.Metadata.Owners)
 	}
-	fmt.Fprintf(w, `{"metadata": {"uid": "uid of %s"}}`, path.Base(r.URL.Path))
+	fmt.Fprintf(w, `{"metadata": {"uid": "uid of %s"}, "spec": {"selector": {"matchLabels": {"of": "%[1]s"}}}}`, path.Base(r.URL.Path))
 }
 
 func (s *fakeAPIServer) newRecord(t *testing.T) *formedRecord {
@@ -75,6 +78,9 @@ func TestReadyNodeWarnsUntilItHasRecordedThatTheClusterHasFormed(t *testing.T) {
 	}
 	if got := api.owners.Load(); got == nil || !slices.Equal(*got, want) {
 		t.Errorf("the record has the owners %v, want %v", got, want)
+	}
+	if got := *api.labels.Load(); got["of"] != "my-locks" {
+		t.Errorf("the record has the labels %v, want those of the StatefulSet's selector", got)
 	}
 }
 

@@ -38,29 +38,36 @@ func newKubernetesAPI(url, credentials string) (*kubernetesAPI, error) {
 	}, nil
 }
 
-// call returns the UID of an object in the pod's namespace.
-func (k *kubernetesAPI) call(ctx context.Context, method, group, object string, body []byte) (uid string, _ error) {
+// kubernetesObject has the fields that the record needs, or the message of an error.
+type kubernetesObject struct {
+	Message  string `json:"message"`
+	Metadata struct {
+		UID string `json:"uid"`
+	} `json:"metadata"`
+	Spec struct {
+		Selector struct {
+			MatchLabels map[string]string `json:"matchLabels"`
+		} `json:"selector"`
+	} `json:"spec"`
+}
+
+// call returns an object in the pod's namespace.
+func (k *kubernetesAPI) call(ctx context.Context, method, group, object string, body []byte) (got kubernetesObject, _ error) {
 	url := fmt.Sprintf("%s/%s/namespaces/%s/%s", k.url, group, k.namespace, object)
 	request, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
 	if err != nil {
-		return "", err
+		return got, err
 	}
 	request.Header.Set("Authorization", "Bearer "+k.token)
 	request.Header.Set("Content-Type", "application/apply-patch+yaml")
 	response, err := k.client.Do(request)
 	if err != nil {
-		return "", err
+		return got, err
 	}
 	defer response.Body.Close()
-	var got struct {
-		Message  string `json:"message"`
-		Metadata struct {
-			UID string `json:"uid"`
-		} `json:"metadata"`
-	}
 	err = json.UnmarshalRead(io.LimitReader(response.Body, 4<<20), &got)
 	if response.StatusCode/100 != 2 {
-		return "", fmt.Errorf("%s %s: %s: %s", method, object, response.Status, got.Message)
+		return got, fmt.Errorf("%s %s: %s: %s", method, object, response.Status, got.Message)
 	}
-	return got.Metadata.UID, err
+	return got, err
 }

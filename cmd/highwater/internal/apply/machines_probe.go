@@ -38,7 +38,8 @@ func (g givenUp) host() string {
 func (r *Run) listGivenUp() {
 	f := &r.facts
 	for _, m := range r.allMachines() {
-		if m.lost = slices.Contains(f.Recovery.Lost, m.id); !m.lost {
+		m.lost = slices.Contains(f.Recovery.Lost, m.id)
+		if !m.lost {
 			continue
 		}
 		settings := m.wantSettings

@@ -1,0 +1,250 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"encoding/json/v2"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/kubectl"
+	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
+	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+	"github.com/highwater/highwater/fsm"
+)
+
+const (
+	// execTimeout ends the wait for a node's pod whose machine has died.
+	execTimeout = 30 * time.Second
+	// podSettleTime is enough for Kubernetes to start a pod, or to remove one whose Node has been deleted.
+	podSettleTime = 90 * time.Second
+	// inspectAttempts bounds how often a node is inspected anew, because it has started or exited, or an exec has failed.
+	inspectAttempts = 5
+)
+
+// VolumeReport is the output of highwater recover-volumes inspect. Other releases read it, so its fields must stay.
+type VolumeReport struct {
+	HasData bool `json:"has_data"`
+	// Data and Problem, which is why the data cannot be read, are set only for a stopped node.
+	Data     recovery.Report `json:"data"`
+	Problem  string          `json:"problem,omitempty"`
+	DataDir  string          `json:"data_dir"`
+	Replaces []string        `json:"replaces"` // of the pod's settings
+	Level    int             `json:"max_feature_level"`
+	Now      time.Time       `json:"now"`
+}
+
+type podReport struct {
+	VolumeReport
+	running bool   // it comes from the node's own pod
+	cluster string // to which that had belonged just before
+	skew    time.Duration
+}
+
+func (k *Kubernetes) list(ctx context.Context) error {
+	found, err := k.api.List(ctx)
+	if err == nil {
+		k.found = found
+	}
+	return err
+}
+
+// listNodes includes those whose claims a scale-down has retained.
+func (k *Kubernetes) listNodes(ctx context.Context) error {
+	if err := k.list(ctx); err != nil {
+		return err
+	}
+	ordinals := map[int]bool{}
+	for i := range k.replicas {
+		ordinals[i] = true
+	}
+	for name := range k.found.Claims {
+		if i, ok := k.ordinalOf(name); ok {
+			ordinals[i] = true
+		}
+	}
+	for _, i := range slices.Sorted(maps.Keys(ordinals)) {
+		id := fmt.Sprint(k.request.Name, "-", i)
+		// Without settings, it would count as a new machine.
+		k.facts.machines = append(k.facts.machines, &machine{id: id, haveSettings: map[string]string{"HIGHWATER_NODE_ID": id}})
+		k.cluster.nodes = append(k.cluster.nodes, setup.Written{ID: id, Host: id})
+	}
+	return nil
+}
+
+// ordinalOf reports whether a claim is a node's.
+func (k *Kubernetes) ordinalOf(claim string) (int, bool) {
+	suffix, found := strings.CutPrefix(claim, kubectl.ClaimOf(k.request.Name+"-"))
+	i, err := strconv.ParseUint(suffix, 10, 16)
+	return int(i), found && err == nil && suffix == strconv.FormatUint(i, 10)
+}
+
+// IsLocalBackup reports whether a value of --from-backup names a file on this machine, instead of one in a claim.
+func IsLocalBackup(name string) bool {
+	claim, _, _ := strings.Cut(name, "/")
+	return claim == "" || claim == "." || claim == ".." || strings.ContainsAny(claim, `:\`)
+}
+
+// readSource copies a backup from its claim to this machine, because that volume may be in another zone than the nodes'.
+func (k *Kubernetes) readSource(ctx context.Context) (err error) {
+	f := &k.facts
+	name := f.Recovery.FromBackup
+	claim, file, _ := strings.Cut(name, "/")
+	_, exists := k.found.Claims[claim]
+	_, isNodes := k.ordinalOf(claim)
+	switch {
+	case name == "":
+	case IsLocalBackup(name):
+		f.backup, err = k.readBackup(name)
+	case isNodes:
+		err = fmt.Errorf("the files of %s would be set aside with the backup among them: copy it to another claim", claim)
+	case !exists:
+		err = fmt.Errorf("there is no claim %s; for a file on this machine, write ./%s", claim, name)
+	default:
+		var content []byte
+		k.progress("reading " + name)
+		if content, err = k.inWorker(ctx, claim, nil, "recover-volumes", "read", path.Join(kubectl.BackupDir, file)); err == nil {
+			f.backup, err = k.verifyBackup(name, content)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("--from-backup: %w", err)
+	}
+	return nil
+}
+
+// observeAll fails if a pod runs and does not respond, because its memory may be the only copy of the data. It first
+// waits, because Kubernetes takes seconds to report that a container has started or exited.
+func (k *Kubernetes) observeAll(ctx context.Context) error {
+	f, c := &k.facts, k.cluster
+	exited := map[string]bool{} // a container that starts after that has nothing in memory alone
+	for end, told := time.Now().Add(min(podSettleTime, f.Wait)), false; ; told = true {
+		if err := cmp.Or(k.list(ctx), c.survey(ctx)); err != nil {
+			return err
+		}
+		f.cluster = c.clusterState
+		var silent []error
+		var unsettled []string
+		for _, m := range f.machines {
+			pod, failure := k.found.Pods[m.id], c.errors[m.id]
+			exited[m.id] = exited[m.id] || pod.HasRun && !pod.Runs
+			m.running = nil
+			if failure == nil {
+				m.running = map[string]string{}
+			} else if isPermanent(failure) && pod.Runs {
+				return k.silenceError(m.id, failure)
+			} else if pod.Runs && !exited[m.id] {
+				silent, unsettled = append(silent, k.silenceError(m.id, errors.New(c.failures[m.id]))), append(unsettled, m.id)
+			} else if pod.Machine != "" && !pod.HasRun {
+				unsettled = append(unsettled, m.id)
+			}
+		}
+		if late := time.Now().After(end); late && silent != nil {
+			return errors.Join(silent...)
+		} else if late || unsettled == nil {
+			return nil
+		}
+		if !told {
+			k.progress("waiting for " + strings.Join(unsettled, ", ") + " to respond")
+		}
+		if err := sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+}
+
+func isPermanent(err error) bool {
+	return errors.Is(err, kubectl.ErrForbidden) || errors.Is(err, kubectl.ErrOldImage)
+}
+
+// silenceError advises deleting no claim, because nothing is known about the pod's data.
+func (k *Kubernetes) silenceError(pod string, err error) error {
+	remedy := "Correct that. If its machine is lost, make sure that it stays off, and delete the Node " + k.found.Pods[pod].Machine
+	switch {
+	case errors.Is(err, kubectl.ErrForbidden):
+		remedy = "This command needs permission to create pods/exec"
+	case errors.Is(err, kubectl.ErrOldImage):
+		remedy = "Use deploy/helm/recover of the image's own release. If the StatefulSet has a newer image, and the pod's files " +
+			"have not disappeared, delete the pod instead"
+	}
+	return fmt.Errorf("%s runs, and may have the only copy of the data in its memory, but cannot be asked: %w. %s", pod, err, remedy)
+}
+
+// inspectData ends with a survey that agrees with the reports about which nodes run.
+func (k *Kubernetes) inspectData(ctx context.Context) error {
+	f := &k.facts
+	k.reports = map[string]podReport{}
+	var failure error
+	for attempt := 0; ; attempt++ {
+		if err := k.observeAll(ctx); err != nil {
+			return err
+		}
+		outdated := f.where(func(m *machine) bool {
+			report, found := k.reports[m.id]
+			return !found || report.running != (m.running != nil) || report.cluster != f.cluster.views[m.id].ClusterID
+		})
+		if len(outdated) == 0 {
+			break
+		}
+		if attempt == inspectAttempts {
+			return cmp.Or(failure, fmt.Errorf("%s keeps starting and exiting: read its log, and run the same command again", outdated[0].id))
+		}
+		failure = nil
+		for _, m := range outdated {
+			if err := k.inspectNode(ctx, m); isPermanent(err) || errors.Is(err, errWorkerDidNotStart) {
+				return err
+			} else if err != nil {
+				failure = err
+			}
+		}
+	}
+	level := 0
+	for _, report := range k.reports {
+		level = max(level, report.Level)
+	}
+	for _, m := range f.machines {
+		report := k.reports[m.id]
+		m.hasData, m.skew, m.unitDataDir = report.HasData, report.skew, report.DataDir
+		m.check.level = cmp.Or(level, fsm.NewestLevel) // without any volume, the restore itself is the first check
+		m.data = nodeData{Report: report.Data, problem: report.Problem}
+		if f.cluster.views[m.id].ClusterID != "" {
+			m.data = f.dataOfRunning(m)
+		} else if report.running && report.HasData {
+			m.data.problem = "its node runs, but belongs to no cluster"
+		}
+	}
+	return nil
+}
+
+func (k *Kubernetes) inspectNode(ctx context.Context, m *machine) (err error) {
+	delete(k.reports, m.id)
+	report := podReport{running: m.running != nil, cluster: k.facts.cluster.views[m.id].ClusterID}
+	var output []byte
+	switch claim := k.found.Claims[kubectl.ClaimOf(m.id)]; {
+	case report.running:
+		if output, err = k.api.Exec(ctx, m.id, execTimeout, nil, "recover-volumes", "inspect"); err != nil {
+			return k.silenceError(m.id, err)
+		}
+	case claim.Volume == "" || claim.Deleted: // no new pod can mount the latter, so it must count as having data
+		report.HasData = claim.Volume != ""
+		k.reports[m.id] = report
+		return nil
+	default:
+		k.progress("reading the volume of " + m.id)
+		if output, err = k.inWorker(ctx, kubectl.ClaimOf(m.id), nil, "recover-volumes", "inspect", "--stopped", "--node-id="+m.id); err != nil {
+			return fmt.Errorf("the volume of %s cannot be read: %w", m.id, err)
+		}
+	}
+	if err := json.Unmarshal(output, &report.VolumeReport); err != nil {
+		return fmt.Errorf("the report of %s is incomplete: %w", m.id, err)
+	}
+	report.skew = time.Until(report.Now)
+	k.reports[m.id] = report
+	return nil
+}

@@ -1,0 +1,139 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
+)
+
+// inspectForRecovery gathers the facts that need no machine's check.
+func (r *Run) inspectForRecovery(ctx context.Context) (err error) {
+	f := &r.facts
+	if f.Recovery == nil {
+		return nil
+	}
+	for flag, ids := range map[string][]string{"--lost": f.Recovery.Lost, "--stranger": f.Recovery.Strangers} {
+		for _, id := range ids {
+			if !slices.Contains(idsOf(r.allMachines()), id) {
+				return fmt.Errorf("%s: %s has no node %s", flag, f.Dir, id)
+			}
+		}
+	}
+	f.rescueDir = filepath.Join(r.dir.path, rescuedDir)
+	f.changesMembers = len(r.dir.update.Added)+len(r.dir.update.Dropped) > 0
+	if f.Recovery.FromBackup != "" {
+		if f.backup, err = r.readBackup(f.Recovery.FromBackup); err != nil {
+			return fmt.Errorf("--from-backup: %w", err)
+		}
+	}
+	if f.marks, err = f.Recovery.Marks(ctx, r.cluster.access.LoadTLS); err != nil {
+		return err
+	}
+	r.listGivenUp()
+	f.notLost = r.probeGivenUp(ctx, true)
+	if err := r.awaitLossOfLeader(ctx); err != nil {
+		return err
+	}
+	if refusals(f) == nil {
+		r.readData(ctx)
+	}
+	r.listRescued()
+	return nil
+}
+
+// observeAll finds out again which nodes run, and then surveys the cluster. The process of a node that keeps exiting is
+// soon gone.
+func (r machineSite) observeAll(ctx context.Context) error {
+	r.onEach(usable(r.allMachines()), func(m *machine, c connection) error {
+		now, err := inspectService(ctx, c)
+		if err == nil {
+			m.running, m.crashing, m.holdsLog = now.running, now.crashing, now.holdsLog
+		}
+		return err
+	})
+	err := r.cluster.survey(ctx)
+	r.facts.cluster = r.cluster.clusterState
+	return err
+}
+
+// readData asks a running node what it has, because it has locked its files.
+func (r *Run) readData(ctx context.Context) {
+	r.onEach(usable(r.facts.machines), func(m *machine, c connection) (err error) {
+		m.data = nodeData{}
+		if err := findMissingMount(ctx, c, m); err != nil {
+			return err
+		}
+		if r.facts.cluster.views[m.id].ClusterID != "" {
+			m.data = r.facts.dataOfRunning(m)
+		} else if m.hasData {
+			m.data.Report, err = r.site.runRecover(ctx, m, "read", nil)
+		}
+		if failed, ok := errors.AsType[*scriptError](err); ok {
+			m.data.problem, err = failed.Error(), nil
+		}
+		return err
+	})
+}
+
+// runRecover runs an action of remote/data.sh.
+func (r machineSite) runRecover(ctx context.Context, m *machine, action string, input []byte, flags ...string) (recovery.Report, error) {
+	args := []string{action, m.realDataDir(), "--node-id=" + m.id, "--log-store=" + m.logStore()}
+	return readReport(r.connections[m.id].run(ctx, call{script: "data", args: append(args, flags...), input: input, timeout: packageTimeout}))
+}
+
+func (r machineSite) inspectData(ctx context.Context) error {
+	err := r.inspectAgain(ctx)
+	if err == nil {
+		r.readData(ctx)
+	}
+	return err
+}
+
+// nextSettings returns those with which the node would start.
+func (m *machine) nextSettings() map[string]string {
+	if m.check.environment != nil {
+		return m.check.environment
+	}
+	return m.wantSettings
+}
+
+// realDataDir returns the directory under the name that it has outside the service.
+func (m *machine) realDataDir() string {
+	if len(m.otherDataDirs) > 0 {
+		return m.otherDataDirs[len(m.otherDataDirs)-1]
+	}
+	return m.dataDir(m.nextSettings())
+}
+
+func (m *machine) logStore() string {
+	return cmp.Or(m.unitLogStore, m.nextSettings()["HIGHWATER_LOG_STORE"], "wal")
+}
+
+// inspectAgain replaces the facts about the machines, which the run has changed. Their checks remain valid.
+func (r *Run) inspectAgain(ctx context.Context) error {
+	f := &r.facts
+	err := r.onAll(r.locked, func(m *machine, c connection) error {
+		files := r.withReplaced(r.dir.update.NodeFiles(m.id, r.dir.nodes[m.id]))
+		*m = machine{id: m.id, host: m.host, before: files, check: m.check}
+		m.setWant(files)
+		if err := inspect(ctx, c, m); err != nil {
+			m.failure = err.Error()
+			return fmt.Errorf("%s cannot be used: %w", m.id, err)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	err = r.cluster.survey(ctx)
+	f.record, f.cluster = r.dir.record, r.cluster.clusterState
+	for _, m := range r.locked {
+		m.hasData = m.hasData || f.hasDataElsewhere(m)
+	}
+	return err
+}

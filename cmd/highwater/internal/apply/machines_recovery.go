@@ -1,0 +1,161 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+)
+
+// machineSite is the site of highwater apply --recover.
+type machineSite struct{ *Run }
+
+func (r machineSite) takeOver(ctx context.Context) error { return r.updateDirectory(ctx) }
+
+// storeLineage writes to the directory, and then to each machine.
+func (r machineSite) storeLineage(ctx context.Context) error {
+	if err := r.dir.saveLineage(); err != nil {
+		return err
+	}
+	return r.onAll(r.locked, func(m *machine, c connection) error {
+		if _, err := c.run(ctx, call{script: "lineage", input: encodeRecord(*r.facts.lineage)}); err != nil {
+			return fmt.Errorf("the record on %s was not updated: %w", m.id, err)
+		}
+		return nil
+	})
+}
+
+// stop disables the nodes too, so that no reboot starts one with its old data. It then updates the machines.
+func (r machineSite) stop(ctx context.Context) error {
+	stopping := slices.Concat(r.plan.recovery.cleared, usable(r.facts.leaving))
+	err := r.onAll(stopping, func(m *machine, _ connection) error {
+		if !m.installed && m.isStopped() {
+			return nil
+		}
+		r.progress("stopping " + m.id)
+		if err := cmp.Or(r.service(ctx, m, "disable"), r.service(ctx, m, "stop")); err != nil {
+			return fmt.Errorf("%s was not stopped: %w", m.id, err)
+		}
+		m.enabled, m.running, m.crashing = false, nil, false
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	err = r.onAll(machinesOf(r.plan.with(actStart)), func(m *machine, _ connection) error {
+		if err := r.install(ctx, m, context.Context.Err); err != nil {
+			return fmt.Errorf("the package was not installed on %s: %w", m.id, err)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	r.copyFiles(ctx, r.plan.with(actCopy))
+	if len(usable(r.locked)) < len(r.locked) {
+		return errors.New("a recovery needs every machine that is not lost")
+	}
+	return nil
+}
+
+func (r machineSite) setAside(ctx context.Context, machines []*machine) error {
+	if err := r.checkLocks(ctx); err != nil {
+		return err
+	}
+	return r.onAll(machines, func(m *machine, c connection) error {
+		output, err := c.run(ctx, call{script: "data", args: []string{"set-aside", m.realDataDir()}})
+		if err != nil {
+			return fmt.Errorf("the data of %s was not set aside: %w", m.id, err)
+		}
+		if m.hasData {
+			r.progress(fmt.Sprintf("moved the data of %s to %s", m.id, oneLine(output)))
+		}
+		m.hasData, m.data = false, nodeData{}
+		return nil
+	})
+}
+
+// setPause replaces what pauseLine matches in the machines' settings with other such lines, or with none.
+func (r machineSite) setPause(ctx context.Context, lines []byte) error {
+	return r.onAll(r.locked, func(m *machine, _ connection) error {
+		if lines == nil && !pauseLine.Match(m.have[settingsFile]) {
+			return nil
+		}
+		unpaused := maps.Clone(m.have)
+		unpaused[settingsFile] = pauseLine.ReplaceAll(m.have[settingsFile], nil)
+		files := withPauseOf(setup.Files{settingsFile: lines}, unpaused)
+		if err := r.put(ctx, m, pick(files, []string{settingsFile}), m.isNew()); err != nil {
+			return fmt.Errorf("HIGHWATER_PAUSED was not changed on %s: %w", m.id, err)
+		}
+		return nil
+	})
+}
+
+// startNewCluster starts the nodes that have its data, or its founders.
+func (r machineSite) startNewCluster(ctx context.Context) error {
+	f := &r.facts
+	founds := f.lineage.Recovery.NewCluster == ""
+	// Only now, because a machine may have been replaced since an interrupted run.
+	if err := r.markReplaced(ctx); err != nil {
+		return err
+	}
+	if founds { // a node that highwater recover has written stores its pause
+		if err := r.setPause(ctx, []byte("HIGHWATER_PAUSED=true\n")); err != nil {
+			return err
+		}
+	}
+	err := r.start(ctx, slices.DeleteFunc(slices.Clone(r.locked), func(m *machine) bool { return !m.isStopped() || !founds && !f.hasNewData(m) }))
+	if err != nil {
+		return err
+	}
+	if err := r.awaitNewCluster(ctx); err != nil || !founds {
+		return err
+	}
+	f.lineage.addCluster(r.cluster.current.ClusterID)
+	return r.saveRecovery(ctx, func(record *recoveryRecord) { record.NewCluster = r.cluster.current.ClusterID })
+}
+
+// startOthers is an ordinary run, which may start the nodes that are not members yet.
+func (r machineSite) startOthers(ctx context.Context) error {
+	f := &r.facts
+	// An interrupted run may have just started one.
+	joins := func(m *machine) bool { return m.running != nil && !r.cluster.votes(m.id) }
+	if _, err := r.cluster.await(ctx, min(settleTime, f.Wait), func() bool { return !slices.ContainsFunc(r.locked, joins) }); err != nil {
+		return err
+	}
+	if err := r.inspectAgain(ctx); err != nil {
+		return err
+	}
+	f.Start = slices.Concat(f.Start, idsOf(machinesOf(r.plan.with(actStart))), idsOf(f.where(func(m *machine) bool { return !f.cluster.isMember(m.id) })))
+	rest := decideRoutine(f)
+	if rest.refusals != nil {
+		return errors.New(strings.Join(rest.refusals, "; "))
+	}
+	rest.drop(func(s step) bool { return s.action == actUpdate })
+	r.plan, r.NotDone = rest, append(r.NotDone, rest.undone...)
+	if len(rest.steps) > 0 {
+		r.dir.addRevision(r.revision)
+	}
+	if err := r.dir.saveRecord(); err != nil {
+		return err
+	}
+	if err := r.takeSteps(ctx); err != nil || f.lineage.Recovery.Finished || rest.undone != nil || len(usable(r.locked)) < len(r.locked) {
+		return err
+	}
+	return r.saveRecovery(ctx, func(record *recoveryRecord) { record.Finished = true })
+}
+
+// prepareResume changes the settings, so that no restart pauses a node again.
+func (r machineSite) prepareResume(ctx context.Context) error {
+	if !r.cluster.grants() {
+		if reasons := r.probeGivenUp(ctx, false); len(reasons) > 0 { // the user may have taken long to confirm
+			return staysPaused(errors.New(strings.Join(reasons, "; ")))
+		}
+	}
+	return r.setPause(ctx, nil)
+}

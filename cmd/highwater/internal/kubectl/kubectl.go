@@ -1,0 +1,114 @@
+// Package kubectl acts on one StatefulSet, its pods and their claims, for highwater recover-kubernetes. It runs the
+// user's kubectl, so that their kubeconfig, plugins and proxies apply. It decides nothing.
+package kubectl
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json/v2"
+	"errors"
+	"fmt"
+	"os/exec"
+	"strings"
+	"time"
+)
+
+// container is the name of the nodes' container, in the chart and in the plain manifest.
+const container = "highwater"
+
+// requestTimeout only ends the wait for an API server that hangs.
+const requestTimeout = 2 * time.Minute
+
+var (
+	// ErrForbidden means that the API server has refused a request, so that a retry is futile.
+	ErrForbidden = errors.New("forbidden")
+	// ErrConflict means that the object has changed since it was read, and that nothing was written.
+	ErrConflict = errors.New("conflict")
+	// ErrOldImage means that a pod's binary lacks the commands that a recovery runs there.
+	ErrOldImage = errors.New("its image is older than v0.18.0")
+
+	errNoResponse = errors.New("no response")
+)
+
+// ExitError means that a command has run in a pod, and has failed. After any other error, its outcome is unknown.
+type ExitError struct {
+	Code   int
+	Stderr string
+}
+
+func (e *ExitError) Error() string { return cmp.Or(e.Stderr, fmt.Sprint("exit code ", e.Code)) }
+
+// failure is what kubectl has printed, and one of the errors above, or nil.
+type failure struct {
+	text string
+	kind error
+}
+
+func (f failure) Error() string { return f.text }
+func (f failure) Unwrap() error { return f.kind }
+
+// Client is safe for concurrent use.
+type Client struct {
+	Name, Namespace string // of the StatefulSet
+}
+
+type object = map[string]any
+
+func (c Client) command(ctx context.Context, args ...string) *exec.Cmd {
+	command := exec.CommandContext(ctx, "kubectl", append([]string{"--namespace", c.Namespace}, args...)...)
+	command.WaitDelay = time.Second // a credential plugin can keep the pipes open
+	return command
+}
+
+func (c Client) run(ctx context.Context, limit time.Duration, input []byte, args ...string) ([]byte, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, errNoResponse)
+	defer cancel()
+	var stdout, stderr bytes.Buffer
+	command := c.command(ctx, args...)
+	command.Stdin, command.Stdout, command.Stderr = bytes.NewReader(input), &stdout, &stderr
+	if err := command.Run(); err != nil {
+		return nil, explain(args[0], cmp.Or(context.Cause(ctx), err), stderr.String())
+	}
+	return stdout.Bytes(), nil
+}
+
+// explain classifies a failure by kubectl's words, because it exits with 1 for every error of its own.
+func explain(verb string, err error, stderr string) error {
+	stderr = strings.ToValidUTF8(strings.Join(strings.Fields(stderr), " "), "")
+	said, _, ran := strings.Cut(stderr, "command terminated with exit code")
+	f := failure{text: "kubectl " + verb + ": " + cmp.Or(stderr, err.Error())}
+	switch exit, exited := errors.AsType[*exec.ExitError](err); {
+	case ran && strings.Contains(said, "unexpected argument"):
+		return ErrOldImage
+	case ran && exited && exit.ExitCode() < 128: // a command that was killed has not judged anything
+		return &ExitError{exit.ExitCode(), strings.TrimSpace(said)}
+	case strings.Contains(stderr, "(Conflict)"):
+		f.kind = ErrConflict
+	case strings.Contains(strings.ToLower(stderr), "forbidden"):
+		f.kind = ErrForbidden
+	}
+	return f
+}
+
+// call sends any input as JSON, and leaves into as it is if kubectl prints nothing.
+func (c Client) call(ctx context.Context, into any, input object, args ...string) error {
+	text, err := json.Marshal(input)
+	if err != nil {
+		return err
+	}
+	output, err := c.run(ctx, requestTimeout, text, append(args, "--output=json")...)
+	if err != nil || len(output) == 0 {
+		return err
+	}
+	return json.Unmarshal(output, into, json.MatchCaseInsensitiveNames(true))
+}
+
+// Exec runs highwater in a pod, and returns its output. It needs a limit, because kubectl hangs if the machine has died.
+func (c Client) Exec(ctx context.Context, pod string, limit time.Duration, input []byte, args ...string) ([]byte, error) {
+	return c.run(ctx, limit, input, execArgs(pod, input != nil, args...)...)
+}
+
+func execArgs(pod string, stdin bool, args ...string) []string {
+	return append([]string{"exec", pod, "--container=" + container, fmt.Sprint("--stdin=", stdin), "--", "highwater"}, args...)
+}

@@ -1,0 +1,16 @@
+package durable
+
+import "errors"
+
+// ErrInUse means that another process has locked a data directory. It says nothing about the data.
+var ErrInUse = errors.New("is in use by another process")
+
+// A recovery sets a node's files aside in these subdirectories of its data directory. It uses the second if it may not
+// write to the first.
+const (
+	LostAndFound    = "lost+found"
+	OwnLostAndFound = "lost+found.highwater"
+)
+
+// IsSetAside reports whether a node ignores this entry of its data directory.
+func IsSetAside(name string) bool { return name == LostAndFound || name == OwnLostAndFound }
