@@ -37,18 +37,22 @@ func TestConsoleAnswersAnOperator(t *testing.T) {
 			for _, c := range []struct {
 				name  string
 				check func(*operator)
+				inCI  bool
 			}{
-				{"a job lists its runs", jobListsItsRuns},
-				{"a record allows a rerun", recordAllowsARerun},
-				{"Celery's leases are named", celerysLeasesAreNamed},
-				{"a revocation names the lock delay", revocationNamesTheLockDelay},
-				{"an idle pool has past holders", idlePoolHasPastHolders},
-				{"a renewed lease is no reservation", renewedLeaseIsNoReservation},
-				{"a prefix is no resource", prefixIsNoResource},
-				{"commands keep invisible characters", commandsKeepInvisibleCharacters},
-				{"restored leases are explained", restoredLeasesAreExplained},
-				{"a key sees its one sequence", keySeesItsOneSequence},
+				{"a job lists its runs", jobListsItsRuns, true},
+				{"a record allows a rerun", recordAllowsARerun, true},
+				{"Celery's leases are named", celerysLeasesAreNamed, false},
+				{"a revocation names the lock delay", revocationNamesTheLockDelay, false},
+				{"an idle pool has past holders", idlePoolHasPastHolders, false},
+				{"a renewed lease is no reservation", renewedLeaseIsNoReservation, false},
+				{"a prefix is no resource", prefixIsNoResource, false},
+				{"commands keep invisible characters", commandsKeepInvisibleCharacters, false},
+				{"restored leases are explained", restoredLeasesAreExplained, true},
+				{"a key sees its one sequence", keySeesItsOneSequence, true},
 			} {
+				if !c.inCI && !testkit.Slow {
+					continue
+				}
 				t.Run(c.name, func(t *testing.T) {
 					o.t = t
 					c.check(o)
