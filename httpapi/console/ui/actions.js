@@ -19,7 +19,7 @@ const askLeader = (token) => send(item('tokens', token, {}), {});
 
 const rerun = 'so a scheduled job can run twice in this period';
 
-const delayNote = (ms) => ` Even so, nobody can acquire it for ${duration(ms)}, because its lock delay cannot be revoked.`;
+const delayNote = (ms) => ` Afterwards, nobody can acquire it for ${duration(ms)}, because its lock delay cannot be revoked.`;
 
 const alreadyEnded = (grant) => notify(`At ${utc()}, the lease with ${grant} had already ended, so no request was sent.`);
 

@@ -40,8 +40,8 @@ export function showRuns({ runs, others, prefix, forbidden }, section) {
   else if (others) setParts(note, 'Celery keeps ', anchor([plural(others, 'record'), to({ tab: 'leases', prefix })]), ' here.');
   else if (runs.length) setText(note, '');
   else {
-    setText(note, 'No run is recorded. If this is a job of lock --once or run_once, no run has succeeded, or its record '
-      + 'has expired or was revoked. The holders below may have failed or skipped.');
+    setText(note, 'No run is recorded. Only a success of lock --once or run_once leaves a record, which lasts for 24 hours '
+      + 'by default. The holders below do not show whether a job has succeeded.');
   }
 }
 

@@ -15,7 +15,7 @@ func jobListsItsRuns(o *operator) {
 	o.sh(backupJob + "2027-01-08 --holder failing -- false || true")
 	o.visitResource("cron/backup")
 	o.see("#history", "failing")
-	o.see("#runs", "No run is recorded")
+	o.see("#runs", "No run is recorded. Only a success of lock --once") // so other jobs may have succeeded
 	o.checkAccessible("job without a success")
 
 	// A host that has waited takes the lease before it finds the record.
