@@ -21,7 +21,7 @@ func TestKeysOpenTheAPI(t *testing.T) {
 			LogStore: "wal", RaftTimeout: time.Second, LeaderWait: time.Second, MaxWait: time.Second,
 		}
 		if file != "" {
-			s.AuthFile = filepath.Join(dir, file)
+			s.AuthFile, s.InsecureHTTP = filepath.Join(dir, file), true // in place of TLS
 		}
 		err := s.Validate()
 		if (err == nil) != (says == "") || err != nil && !strings.Contains(err.Error(), says) {
