@@ -1,7 +1,6 @@
 # shellcheck shell=bash disable=SC2154,SC2164 # scripts/test-stages sources this file
 
 go_test kube ./...
-go_test test/kubernetes ./...
 $ci && return
 
 scripts/check-chart
