@@ -49,7 +49,7 @@ func TestRestoreWaitsForTheLastUpgrade(t *testing.T) {
 	upgrade(1)
 	lead("n1")
 	testkit.Until(t, "n1 has polled the upgraded n2", func() bool {
-		return strings.Count(s.cli(current, "node", "list", "--endpoints", s.Endpoint(0)), "v0.17.0") == 1
+		return strings.Count(s.cli(current, "node", "list"), "v0.17.0") == 1
 	})
 	wantExit(t, old, s.Endpoint(2), restore, 1, refusal+"n3 runs v0.17.0") // an old follower forwards it unchecked
 	lead("n3")
