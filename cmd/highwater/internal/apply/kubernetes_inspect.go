@@ -119,6 +119,14 @@ func (k *Kubernetes) readSource(ctx context.Context) (err error) {
 	return nil
 }
 
+// observeSettled is the first survey. A leader counts only if it lasts.
+func (k *Kubernetes) observeSettled(ctx context.Context) error {
+	if err := k.observeAll(ctx); err != nil || k.facts.workingNode() == "" {
+		return err
+	}
+	return k.awaitLossOfLeader(ctx)
+}
+
 // observeAll fails if a pod runs and does not respond, because its memory may be the only copy of the data. It first
 // waits, because Kubernetes takes seconds to report that a container has started or exited.
 func (k *Kubernetes) observeAll(ctx context.Context) error {
