@@ -24,7 +24,7 @@ const (
 	execTimeout = 30 * time.Second
 	// podSettleTime is enough for Kubernetes to start a pod, or to remove one whose Node has been deleted.
 	podSettleTime = 90 * time.Second
-	// inspectAttempts bounds how often a node is inspected anew, because it has started or exited, or an exec has failed.
+	// inspectAttempts bounds how often a node is inspected again, because it has started or exited, or an exec has failed.
 	inspectAttempts = 5
 )
 
