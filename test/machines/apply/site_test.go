@@ -44,7 +44,6 @@ func TestUnitThatRunsAnotherBinaryGetsNoPackage(t *testing.T) {
 	// Only the running version can show what a script starts.
 	c.dropIn("n2", "ExecStart=", "ExecStart=/opt/wrapper serve")
 	c.wantText(c.apply(undone, "--package", c.deb, "--raise-feature-level"), "but the package has")
-	c.wantText(c.apply(done, "--package", old, "--dry-run"), "DOWNGRADE") // n2 has kept the feature level from rising
 	c.RunOn("n2", "sed -i s,/opt/,/usr/bin/, /opt/wrapper")
 	c.apply(done, "--package", c.deb, "--restart", "--raise-feature-level")
 	c.want("the upgraded nodes", c.upgraded(), three...)

@@ -128,7 +128,7 @@ func TestApplyUpgradesACanaryFirstAndRollsBack(t *testing.T) {
 	if upgraded := c.upgraded(); len(upgraded) != 2 {
 		t.Errorf("the upgraded nodes are %v, want all but one, which keeps a rollback possible", upgraded)
 	}
-	c.apply(done, "--package", old)
+	c.wantText(c.apply(done, "--package", old), "DOWNGRADE")
 	c.want("the upgraded nodes after the rollback", c.upgraded())
 
 	// The released commands accept what this one has written, and the other way round.
