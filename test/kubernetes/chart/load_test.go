@@ -37,7 +37,7 @@ func awaitExit(t *testing.T, p *testkit.Process, want int) {
 // holder is highwater lock, which renews a lease. Without flags, that has the default TTL.
 type holder struct {
 	*testkit.Process
-	holding string // its command runs while this file exists
+	holding string // its command runs while this file exists, and touches it each second
 }
 
 var holders atomic.Int64
@@ -45,7 +45,7 @@ var holders atomic.Int64
 func (c *cluster) hold(t *testing.T, flags ...string) holder {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "holding")
-	job := []string{"--", "sh", "-c", `touch "$1"; while [ -e "$1" ]; do sleep 1; done`, "sh", file}
+	job := []string{"--", "sh", "-c", `touch "$1"; while [ -e "$1" ]; do sleep 1; touch -c "$1"; done`, "sh", file}
 	h := holder{start(t, c.highwater(slices.Concat([]string{"lock", fmt.Sprintf("held/%d", holders.Add(1))}, flags, job)...)), file}
 	testkit.Within(t, patience, "the holder", func() error {
 		_, err := os.Stat(file)
@@ -57,6 +57,9 @@ func (c *cluster) hold(t *testing.T, flags ...string) holder {
 // kept fails the test if the lease was ever lost.
 func (h holder) kept(t *testing.T) {
 	t.Helper()
+	file, err := os.Stat(h.holding)
+	must(t, err)
+	t.Logf("the holder last worked at %s", file.ModTime().Format(time.TimeOnly))
 	must(t, os.Remove(h.holding))
 	awaitExit(t, h.Process, 0)
 }
