@@ -4,7 +4,7 @@
 
   <groupId>io.github.highwater</groupId>
   <artifactId>highwater-parent</artifactId>
-  <version>0.18.0</version>
+  <version>0.19.0</version>
   <packaging>pom</packaging>
   <description>Java libraries for Highwater's leases, fencing tokens and sequences</description>
 

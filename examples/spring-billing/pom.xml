@@ -21,7 +21,7 @@
     <dependency>
       <groupId>io.github.highwater</groupId>
       <artifactId>highwater-shedlock</artifactId>
-      <version>0.18.0</version>
+      <version>0.19.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>

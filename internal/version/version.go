@@ -8,7 +8,7 @@ import (
 
 // Number is the version of this source tree. The Helm chart and the Python and TypeScript packages carry the same
 // number, and scripts/release reads it from this line.
-const Number = "v0.18.0"
+const Number = "v0.19.0"
 
 // commit is set by the linker in builds that do not stamp version control information: scripts/release and Docker.
 var commit string

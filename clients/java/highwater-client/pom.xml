@@ -5,7 +5,7 @@
   <parent>
     <groupId>io.github.highwater</groupId>
     <artifactId>highwater-parent</artifactId>
-    <version>0.18.0</version>
+    <version>0.19.0</version>
   </parent>
   <artifactId>highwater-client</artifactId>
   <description>Leases with fencing tokens, and sequences</description>

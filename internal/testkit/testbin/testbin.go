@@ -22,7 +22,7 @@ import (
 )
 
 // Releases are the commits whose stored data every later version must open, oldest first. Scripts read this line.
-var Releases = []string{"f211aba", "3592315", "05ffddf", "3a977b4", "705c7e0", "be07ee1", "bc50949", "c39e614", "5a944da", "4281ba7", "d2492c0", "1937033", "ddd7e4d", "053a71c", "2cf3f17", "0c550f8", "27f73b5"}
+var Releases = []string{"f211aba", "3592315", "05ffddf", "3a977b4", "705c7e0", "be07ee1", "bc50949", "c39e614", "5a944da", "4281ba7", "d2492c0", "1937033", "ddd7e4d", "053a71c", "2cf3f17", "0c550f8", "27f73b5", "b972c22"}
 
 // OldestCommit is the commit of version.Oldest.
 const OldestCommit = "27f73b5"

@@ -166,7 +166,7 @@ func TestStoredGuardOfAReleaseWorksAndUpgradesInPlace(t *testing.T) {
 }
 
 func upgradeInPlace(t *testing.T, commit, role string) {
-	from := map[string]int{"f211aba": 2, "3592315": 3, "05ffddf": 4, "3a977b4": 5, "705c7e0": 6, "be07ee1": 6, "bc50949": 7, "c39e614": 7, "5a944da": 8, "4281ba7": 8, "d2492c0": 8, "1937033": 8, "ddd7e4d": 8, "053a71c": 8, "2cf3f17": 8, "0c550f8": 8, "27f73b5": 8}[commit]
+	from := map[string]int{"f211aba": 2, "3592315": 3, "05ffddf": 4, "3a977b4": 5, "705c7e0": 6, "be07ee1": 6, "bc50949": 7, "c39e614": 7, "5a944da": 8, "4281ba7": 8, "d2492c0": 8, "1937033": 8, "ddd7e4d": 8, "053a71c": 8, "2cf3f17": 8, "0c550f8": 8, "27f73b5": 8, "b972c22": 9}[commit]
 	level := installers[role]
 	d := owned(t)
 	d.admin = d.as(role).conn
