@@ -97,6 +97,26 @@ class Tasks(unittest.TestCase):
         with start_worker(self.app, perform_ping_check=False, shutdown_timeout=180):
             self.assertEqual(flow.delay().get(timeout=180, interval=0.01), 4)
 
+    def test_each_record_describes_itself(self):
+        task = self.task(lambda task, ids: None)
+        task.coalesce = True
+        with (
+            mock.patch.object(task.client, "reserve", wraps=task.client.reserve) as reserve,
+            mock.patch("highwater.celery._job.Job.record_ttl", lambda job: 60 * job.run.started),  # as after a long job
+            start_worker(self.app, perform_ping_check=False, shutdown_timeout=180),
+        ):
+            task.apply_async([1], headers={"highwater_redelivered": True}).get(timeout=180, interval=0.01)
+        written = [call.kwargs["metadata"] for call in reserve.call_args_list]
+        self.assertEqual({each["record"]["label"]: set(each) for each in written}, {
+            "Celery's marker of a started job": {"record", "runs"},
+            "Celery's marker of an ending job": {"record"},
+            "Celery's record of a coalesced run": {"record", "token"},
+            "Celery's record of an ended job": {"record", "token"},
+        })
+        for each in written:
+            self.assertEqual(set(each["record"]), {"job", "label", "purpose", "removal"})
+            self.assertEqual(each["record"]["job"], "exports/1")
+
     def define(self, base=LeasedTask, **options):
         def export(task, order, style="csv", *, urgent=False):
             return task.lease.resource
