@@ -1,6 +1,6 @@
 -- The tables of the check for lost triggers, see watch.sql.
 
--- The enforcing tables, which keeps the mode of one that has no triggers. Only the check of v0.17.0 reads prefix.
+-- The enforcing tables, which keeps the mode of one that has no triggers. Nothing reads prefix, but v0.18.0 writes it.
 CREATE TABLE IF NOT EXISTS fence.watched (
   table_schema VARCHAR(64)     NOT NULL,
   table_name   VARCHAR(64)     NOT NULL,
