@@ -39,9 +39,9 @@ func Install(ctx context.Context, conn *pgx.Conn, options InstallOptions) (Inspe
 		return Inspection{}, before.Explain(keep, err)
 	}
 	options.Keep = 0 // so the script refuses nothing
-	revoked, err := runInstaller(ctx, conn, "SET LOCAL fence.upgrades_alone = on;\n"+options.installSQL())
+	lost, err := runInstaller(ctx, conn, "SET LOCAL fence.upgrades_alone = on;\n"+options.installSQL())
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Code == "TF000" { // see upgrade_locks.sql
-		revoked, err = upgradeThenInstall(ctx, conn, options)
+		lost, err = upgradeThenInstall(ctx, conn, options)
 	}
 	if err != nil {
 		return Inspection{}, before.Explain(keep, err)
@@ -56,39 +56,50 @@ func Install(ctx context.Context, conn *pgx.Conn, options InstallOptions) (Inspe
 		err = fmt.Errorf("the guard of %s is installed, but checking it failed: %w",
 			cmp.Or(options.Table, "the database"), err)
 	}
-	for _, f := range revoked { // see revoked.sql
+	for _, f := range lost.privileges {
 		report.Findings = append(report.Findings, finding.Warning(printable.Line(f.Subject), printable.Line(f.Text)))
+	}
+	for _, table := range lost.tables {
+		report.Findings = append(report.Findings, sqlguard.Replaced(printable.Line(table), printable.Line(options.Table)))
 	}
 	return report, hint.With(err, "run the installation again")
 }
 
-// runInstaller runs a script in one transaction, and returns the privileges that it has revoked.
-func runInstaller(ctx context.Context, conn *pgx.Conn, sql string) (revoked []fence.Finding, err error) {
+// losses are what an installation has taken away.
+type losses struct {
+	privileges []fence.Finding // see revoked.sql
+	tables     []string        // the names of replaced tables, which are no longer guarded; see protect.sql
+}
+
+// runInstaller runs a script in one transaction.
+func runInstaller(ctx context.Context, conn *pgx.Conn, sql string) (lost losses, err error) {
 	err = transact(ctx, conn, func(tx pgx.Tx) error {
-		if _, err := tx.Conn().PgConn().Exec(ctx, sql).ReadAll(); err != nil {
+		if _, err := tx.Conn().PgConn().Exec(ctx, "SET LOCAL fence.replaced = '{}';\n"+sql).ReadAll(); err != nil {
 			return err
 		}
-		return tx.QueryRow(ctx, "select pg_catalog.current_setting('fence.revoked')::pg_catalog.jsonb").Scan(&revoked)
+		return tx.QueryRow(ctx, `select pg_catalog.current_setting('fence.revoked')::pg_catalog.jsonb,
+			pg_catalog.current_setting('fence.replaced')::pg_catalog.text[]`).Scan(&lost.privileges, &lost.tables)
 	})
-	return revoked, err
+	return lost, err
 }
 
 // upgradeThenInstall takes one lock in each of two transactions, so that writers cannot deadlock with it. In between, the
 // table is in the same state as the other guarded tables are after any upgrade.
-func upgradeThenInstall(ctx context.Context, conn *pgx.Conn, options InstallOptions) ([]fence.Finding, error) {
-	revoked, err := runInstaller(ctx, conn, options.upgradeSQL())
+func upgradeThenInstall(ctx context.Context, conn *pgx.Conn, options InstallOptions) (losses, error) {
+	upgrade, err := runInstaller(ctx, conn, options.upgradeSQL())
 	if err != nil {
-		return nil, err
+		return losses{}, err
 	}
-	more, err := runInstaller(ctx, conn, options.installSQL())
+	lost, err := runInstaller(ctx, conn, options.installSQL())
 	if err != nil {
 		done := "the guard's shared objects were upgraded"
-		for _, f := range revoked {
+		for _, f := range upgrade.privileges {
 			done += printable.Line(fmt.Sprintf(" (role %s %s)", f.Subject, f.Text))
 		}
-		return nil, fmt.Errorf("%s, but %s is unchanged: %w", done, options.Table, err)
+		return losses{}, fmt.Errorf("%s, but %s is unchanged: %w", done, options.Table, err)
 	}
-	return append(revoked, more...), nil
+	lost.privileges = append(upgrade.privileges, lost.privileges...)
+	return lost, nil
 }
 
 // confirm checks a committed installation and samples its resource names.

@@ -86,8 +86,11 @@ func (o InstallOptions) tableSQL() string {
 	return "pg_catalog.to_regclass(" + literal(o.Table) + ")::pg_catalog.oid"
 }
 
-func setTable(oid string) string {
-	return "SELECT pg_catalog.set_config('fence.table', coalesce(" + oid + "::pg_catalog.text, ''), true);\n"
+func setTable(oid string) string { return setOID("fence.table", oid) }
+
+// setOID stores the value of an expression in a setting of the transaction. Null becomes the empty string.
+func setOID(setting, oid string) string {
+	return "SELECT pg_catalog.set_config('" + setting + "', coalesce(" + oid + "::pg_catalog.text, ''), true);\n"
 }
 
 // upgradeSQL only upgrades the schema, and so locks no guarded table.
@@ -99,7 +102,7 @@ func (o InstallOptions) upgradeSQL() string {
 // the expression table.
 func (o InstallOptions) withSchema(table, statement string) string {
 	timeout := lockTimeout(o.LockTimeout)
-	return keepingSettings("SET LOCAL " + timeout + setTable(table) +
+	return keepingSettings("SET LOCAL " + timeout + setTable(table) + setOID("fence.installing", o.tableSQL()) +
 		trust("", true) + o.refusalSQL() + script("upgrade_locks") + dropEvents + schemaSQL() +
 		"ALTER FUNCTION fence.enter(text, bigint, text) SET " + timeout +
 		"ALTER FUNCTION fence.enter_many(jsonb, text) SET " + timeout +

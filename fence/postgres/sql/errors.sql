@@ -17,8 +17,8 @@ CREATE OR REPLACE FUNCTION fence._stale(p_resource text, p_token bigint, p_mark 
 RETURNS boolean LANGUAGE sql AS $$
   SELECT fence._raise('TF001', format('fence stale token=%s high_water=%s resource=%s', p_token, p_mark, p_resource),
     'Stop using this token: a later holder or "fence raise" has superseded it. If new leases are rejected too, '
-    'this cluster never issued the mark: it came from another cluster, a copied database, a mistaken raise, or '
-    '"highwater dev --data-dir", which counts from 1. '
+    'this cluster never issued the mark: it came from another cluster, a copied database or a mistaken raise, or '
+    'the token is from "highwater dev", which stays below real clusters, and with --data-dir counts from 1. '
     'Then see what "highwater fence reset TARGET --from-authority" would repair.',
     p_resource, p_token, p_mark, p_tab)
 $$;

@@ -69,11 +69,11 @@ END $$;
 -- any one wait reaching lock_timeout. A table's lock has a queue.
 DO $$
 BEGIN
-  IF EXISTS (SELECT FROM fence.settings WHERE version <> 9) THEN LOCK TABLE fence.settings IN EXCLUSIVE MODE; END IF;
+  IF EXISTS (SELECT FROM fence.settings WHERE version <> 10) THEN LOCK TABLE fence.settings IN EXCLUSIVE MODE; END IF;
 END $$;
 
 -- Last, because it queues a deferred trigger, and a table with one pending cannot be altered.
 UPDATE fence.settings s
-   SET version = 9, lost = current_setting('fence.lost')::boolean OR /* lost.sql */,
+   SET version = 10, lost = current_setting('fence.lost')::boolean OR /* lost.sql */,
        no_evict = no_evict OR version < 4
- WHERE version <> 9 OR current_setting('fence.lost')::boolean;
+ WHERE version <> 10 OR current_setting('fence.lost')::boolean;

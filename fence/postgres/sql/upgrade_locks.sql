@@ -20,7 +20,7 @@ BEGIN
     RETURN;   -- there is nothing to upgrade, or a later step says what is wrong
   END IF;
   EXECUTE 'SELECT version FROM fence.settings' INTO have;
-  IF (have < 9) IS NOT TRUE THEN RETURN; END IF;
+  IF (have < 10) IS NOT TRUE THEN RETURN; END IF;
   BEGIN
     EXECUTE format('LOCK TABLE %s IN SHARE ROW EXCLUSIVE MODE', tab);
     FOR attempt IN 1..CASE WHEN alone THEN 1 ELSE 100 END LOOP

@@ -1,7 +1,7 @@
 -- Noticing a lost guard. Without event triggers, nothing keeps a migration from dropping or replacing a guarded table.
 
 -- A resource belongs to the tables that have its longest prefix, and to those that have none. This refuses it if one of
--- them enforces, and lacks a trigger or is gone.
+-- them enforces, and lacks a trigger or is gone; alarm.sql has the exception.
 --
 -- Otherwise it adds the resource's scope to the session's setting fence.checked: the shortest beginning of its name that
 -- decides which tables it belongs to. Each scope follows its period, so fence._claim skips this until that has ended.
@@ -29,7 +29,7 @@ BEGIN
     END IF;
   END LOOP;
   SELECT p.relname, t.oid IS NULL AS gone INTO r FROM fence.protected p, LATERAL (SELECT /* successor.sql */ OFFSET 0) t (oid)
-   WHERE p.rel = p.root AND /* prefix.sql */ IN ('', v_prefix) AND p.mode = 'enforce' AND /* unguarded.sql */ LIMIT 1;
+   WHERE p.rel = p.root AND /* prefix.sql */ IN ('', v_prefix) AND /* alarm.sql */ LIMIT 1;
   IF r.gone THEN
     PERFORM fence._raise('TF005', format('fence refused: the guarded table %s is gone; if it was dropped on purpose, '
         'run highwater fence uninstall --table %1$s', r.relname),

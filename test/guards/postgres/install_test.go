@@ -514,33 +514,6 @@ func TestInstallFollowsAConcurrentRename(t *testing.T) {
 	d.wantSound(fence.LevelEnforced)
 }
 
-// Without event triggers, a guarded table can be renamed. It and a new table with its old name then have separate
-// guards.
-func TestRenamedTableKeepsItsOwnGuard(t *testing.T) {
-	t.Parallel()
-	d := unguarded(t)
-	d.exec("grant create on database " + d.name + " to tabowner")
-	owner, app := d.as("tabowner"), d.app()
-	install := func() {
-		t.Helper()
-		if _, err := postgres.Install(context.Background(), owner.conn, guards[0]); err != nil {
-			t.Fatal(err)
-		}
-	}
-	install()
-	owner.ok("alter table invoices rename to older; create table invoices (like older); grant all on invoices to app; insert into invoices values ('A', 0)")
-	install()
-	app.fails(set(1), "TF002")
-	testkit.Must(t, postgres.Uninstall(context.Background(), owner.conn, "older", false))
-	app.ok("update older set amount = 1")
-	app.fails(set(1), "TF002")
-	// A dropped table is forgotten.
-	owner.ok("drop table invoices; create table invoices (like older); grant all on invoices to app; insert into invoices values ('A', 0)")
-	install()
-	d.want("select count(*)::text from fence.protected", "1")
-	app.fails(set(1), "TF002")
-}
-
 // Functions in an owner's indexes run when a query is planned. The guard must not run them with another role's
 // privileges.
 func TestIndexesRunAsTheOwner(t *testing.T) {

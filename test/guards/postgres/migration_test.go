@@ -91,7 +91,7 @@ func TestHintsFitTheRole(t *testing.T) {
 	wantText(t, owner.fails(rewrite, "TF006").Hint, "^Ask a superuser to .* --maintainer tabowner")
 	wantText(t, owner.fails(rename, "TF006").Hint, "^Ask a superuser to .*fence.unprotect")
 	wantText(t, d.as("postgres").fails(rename, "TF006").Hint, "^You can .*fence.unprotect")
-	wantText(t, owner.fails(enter(42)+enter(41), "TF001").Hint, `"highwater dev --data-dir", which counts from 1`)
+	wantText(t, owner.fails(enter(42)+enter(41), "TF001").Hint, `"highwater dev", which stays below real clusters`)
 
 	d.install(t, shared("invoices"))
 	for _, sql := range []string{set(1), rewrite, "truncate invoices"} {
@@ -213,7 +213,7 @@ func upgradeInPlace(t *testing.T, commit, role string) {
 		t.Errorf("findings %v", r.Findings)
 	}
 	d.want(marks, before)
-	works(9)
+	works(10)
 	app.ok("update invoices set note = 'x'; insert into invoices values ('N')")
 	wantText(t, fenceCommand(t, released, "floor", url), "^42\n")
 	wantText(t, fenceCommand(t, released, "raise", url, "--resource=invoices/B", "--to=43"), "raised 1 mark")

@@ -32,7 +32,7 @@ func TestUpgradeDoesNotDeadlockWithFirstClaims(t *testing.T) {
 						d.install(t, guards[0])
 					}
 				})
-				d.want("select version::text from fence.settings", "9")
+				d.want("select version::text from fence.settings", "10")
 				d.wantSound(fence.LevelEnforced)
 			})
 		}

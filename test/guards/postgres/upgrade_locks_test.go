@@ -67,5 +67,5 @@ func TestScriptKeepsTheTableWhileAWriterFinishesItsCommit(t *testing.T) {
 	next.ok()
 	next.s.ok(claimNew + "commit")
 	script.ok()
-	d.want("select version::text from fence.settings", "9")
+	d.want("select version::text from fence.settings", "10")
 }
