@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/internal/sqlguard"
@@ -28,6 +29,7 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 	}
 	var g guarded
 	var samples []string
+	var replaced []table
 	var earlier, now sqlguard.Stored
 	err := change(ctx, db, o.LockTimeout, func(conn *sql.Conn) (err error) {
 		if err := run(ctx, conn, lockInstallers); err != nil {
@@ -52,7 +54,7 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 		if err != nil {
 			return err
 		}
-		if err = g.install(ctx, conn, o); err == nil && !o.Cooperative {
+		if replaced, err = g.install(ctx, conn, o); err == nil && !o.Cooperative {
 			samples, err = sqlrows.Texts(ctx, conn,
 				"SELECT IFNULL(CAST(("+g.resource+"\n) AS CHAR), '') FROM "+g.qualify(g.name)+notAView+" LIMIT 3")
 		}
@@ -70,6 +72,11 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 	report.Reconfiguration = earlier.Compare(now, o.Keep)
 	if !o.Cooperative {
 		report.Installed, report.Samples = g.String(), samples
+	}
+	for _, t := range replaced {
+		if !slices.ContainsFunc(report.Tables, func(listed Table) bool { return listed.Name == t.String() }) {
+			report.Findings = append(report.Findings, sqlguard.Replaced(t.String(), g.String()))
+		}
 	}
 	return report, addHint(err, "the guard of "+g.String()+" is installed, but could not be inspected")
 }
@@ -165,20 +172,26 @@ func installable(ctx context.Context, conn *sql.Conn) error {
 	return nil
 }
 
-func (g guarded) install(ctx context.Context, conn *sql.Conn, o InstallOptions) error {
+// install returns the tables that have lost the triggers which g needs.
+func (g guarded) install(ctx context.Context, conn *sql.Conn, o InstallOptions) (replaced []table, err error) {
 	writers, err := writersOf(ctx, conn, g.table, o.Writers)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	triggers, err := g.triggers()
 	if err != nil {
-		return err
+		return nil, err
 	}
+	if replaced, err = g.dropMovedTriggers(ctx, conn); err != nil {
+		return nil, err
+	}
+	return replaced, g.create(ctx, conn, o.LockTimeout, writers, triggers)
+}
+
+// create creates the objects that are missing or differ.
+func (g guarded) create(ctx context.Context, conn *sql.Conn, lockTimeout time.Duration, writers []string, triggers []statement) error {
 	dialect, err := dialectOf(ctx, conn)
 	if err != nil {
-		return err
-	}
-	if err := g.dropMovedTriggers(ctx, conn); err != nil {
 		return err
 	}
 	existing, err := g.reusableObjects(ctx, conn)
@@ -187,7 +200,7 @@ func (g guarded) install(ctx context.Context, conn *sql.Conn, o InstallOptions) 
 	}
 	// Recreating an object would fail the writers that use it meanwhile.
 	exists := func(s statement) bool { return s.creates != nil && slices.Contains(existing, *s.creates) }
-	if err := apply(ctx, conn, slices.DeleteFunc(dialect.schema(o.LockTimeout), exists)); err != nil {
+	if err := apply(ctx, conn, slices.DeleteFunc(dialect.schema(lockTimeout), exists)); err != nil {
 		return err
 	}
 	if err := g.refuseDroppedEarlier(ctx, conn); err != nil {
@@ -224,18 +237,6 @@ func apply(ctx context.Context, conn *sql.Conn, statements []statement) error {
 		}
 	}
 	return nil
-}
-
-// dropMovedTriggers frees the triggers' names after a table swap, which leaves them on the old table.
-func (t table) dropMovedTriggers(ctx context.Context, conn *sql.Conn) error {
-	names, err := sqlrows.Texts(ctx, conn, `SELECT TRIGGER_NAME FROM information_schema.TRIGGERS
-		WHERE TRIGGER_SCHEMA = ? AND EVENT_OBJECT_TABLE <> ?`, t.schema, t.name)
-	for _, name := range names {
-		if err == nil && t.ownsTrigger(name) {
-			err = run(ctx, conn, "DROP TRIGGER "+t.qualify(name))
-		}
-	}
-	return err
 }
 
 // reusableObjects returns the existing procedures and triggers. It omits the table's triggers if they must be

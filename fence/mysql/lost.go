@@ -9,10 +9,13 @@ import (
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 )
 
+// isGuarding matches the rows of information_schema.TRIGGERS that are the guard's triggers on a table.
+const isGuarding = `LEFT(TRIGGER_NAME, 6) = 'fence_'
+       AND (INSTR(ACTION_STATEMENT, 'CALL fence.check_row(') OR INSTR(ACTION_STATEMENT, 'CALL fence.report_row('))`
+
 // leftoversSQL lists the tables that have the guard's triggers, registered or not.
 const leftoversSQL = `SELECT DISTINCT CONCAT(EVENT_OBJECT_SCHEMA, '.', EVENT_OBJECT_TABLE)
-      FROM information_schema.TRIGGERS WHERE LEFT(TRIGGER_NAME, 6) = 'fence_'
-       AND (INSTR(ACTION_STATEMENT, 'CALL fence.check_row(') OR INSTR(ACTION_STATEMENT, 'CALL fence.report_row('))`
+      FROM information_schema.TRIGGERS WHERE ` + isGuarding
 
 // missing returns the error for a server without the guard's tables.
 func missing(ctx context.Context, q sqlrows.Querier) error {

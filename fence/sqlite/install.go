@@ -175,7 +175,7 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 	if o.Cooperative {
 		return installCooperative(ctx, db)
 	}
-	var samples []string
+	var samples, replaced []string
 	var g guarded
 	var earlier, now sqlguard.Stored
 	err := write(ctx, db, func(tx *sql.Tx) (err error) {
@@ -201,6 +201,9 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 		if err := installSchema(ctx, tx, g.Exemptions); err != nil {
 			return err
 		}
+		if replaced, err = sqlrows.Texts(ctx, tx, replacedBy(g.name)); err != nil {
+			return err
+		}
 		if err := unguard(ctx, tx, g.name); err != nil {
 			return err
 		}
@@ -220,6 +223,11 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 	}
 	report, err := confirm(ctx, db)
 	report.Installed, report.Samples, report.Reconfiguration = g.name, samples, earlier.Compare(now, o.Keep)
+	for _, name := range replaced {
+		if !slices.ContainsFunc(report.Tables, func(listed Table) bool { return strings.EqualFold(listed.Name, name) }) {
+			report.Findings = append(report.Findings, sqlguard.Replaced(name, g.name))
+		}
+	}
 	return report, err
 }
 

@@ -35,7 +35,9 @@ func (d *database) statusCode() (code int, output string) {
 
 func TestLostGuards(t *testing.T) {
 	t.Parallel()
-	contract.RunLostGuards(t, func(t *testing.T) contract.Database { return emptyOn(t, mytest.Start(t)).contract() })
+	open := func(t *testing.T) contract.Database { return emptyOn(t, mytest.Start(t)).contract() }
+	contract.RunLostGuards(t, open)
+	contract.RunUpgradeToTheCheck(t, open, "DELETE FROM fence.prefixes; DELETE FROM fence.watched")
 }
 
 // check calls the check for the default database, as the manual's plain SQL does.
@@ -60,6 +62,15 @@ func TestAnotherDatabaseStopsOnlyCallersThatNameNone(t *testing.T) {
 	}
 	live.as(live.app).fails("TF005", "--table "+test.name+".invoices", anyDatabase)
 	test.as(test.app).fails("TF005", "uninstall --table "+test.name+".plain", live.check("A")+"DO 0")
+}
+
+func TestTableOfAnEarlierDatabaseIsExplained(t *testing.T) {
+	d := unguarded(t)
+	d.install(d.options("plain", "id"))
+	defer d.uninstallTable("plain")
+	d.exec("DROP DATABASE " + d.name + "; CREATE DATABASE " + d.name)
+	_, out := d.statusCode()
+	guardtest.WantText(t, out, `an earlier database of this name had it, run highwater fence uninstall \S+ --table `+d.name+".plain")
 }
 
 func TestCheckWithoutADatabaseRemembersNoPass(t *testing.T) {

@@ -22,6 +22,7 @@ func ownedContract(t testing.TB) contract.Database {
 	d := owned(t)
 	d.exec("alter default privileges grant all on tables to app")
 	c := d.contract("tabowner")
+	c.FollowsRenames = true
 	c.Client = func(script string) error { return d.as("tabowner").try(script) }
 	return c
 }

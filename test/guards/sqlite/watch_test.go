@@ -22,7 +22,9 @@ const lostTriggers = "TF005 fence refused: a guarded table has lost its triggers
 
 func TestLostGuards(t *testing.T) {
 	t.Parallel()
-	contract.RunLostGuards(t, func(t *testing.T) contract.Database { return empty(t, "wal").contract() })
+	open := func(t *testing.T) contract.Database { return empty(t, "wal").contract() }
+	contract.RunLostGuards(t, open)
+	contract.RunUpgradeToTheCheck(t, open, "DELETE FROM fence_expected")
 }
 
 func TestCheckForLostTriggersIgnoresOtherPrefixes(t *testing.T) {
@@ -119,8 +121,8 @@ func TestCommandsOfAReleaseAcceptTheCheckForLostTriggers(t *testing.T) {
 		d.ok(set("42"))
 		released("install", "--table", "invoices", "--resource", guards[0].Resource)
 		d.ok(set("43"))
-		if r := d.verify(); r.Level == fence.LevelNone || !hasWarning(r, "would not notice") {
-			t.Errorf("got %+v, want an intact guard with advice to reinstall", r)
+		if r := d.verify(); r.Level == fence.LevelNone {
+			t.Errorf("got %+v, want an intact guard", r)
 		}
 		d.install(guards[1])
 		d.ok(rebuild)

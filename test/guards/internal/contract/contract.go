@@ -24,6 +24,8 @@ type Database struct {
 	Account string
 	// Embedded is set for SQLite: it has no accounts and one writer at a time, and its errors cannot quote values.
 	Embedded bool
+	// FollowsRenames is set for PostgreSQL, whose guard knows a table by its OID, and not by the names of its triggers.
+	FollowsRenames bool
 	// About is what the conformance check must report. Server is a prefix, and Access a subset.
 	About conform.About
 	// Paths is the lowest number of write paths that the conformance check must have.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/internal/testkit"
-	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/test/guards/internal/guardtest"
 )
 
@@ -18,20 +17,27 @@ import (
 func RunLostGuards(t *testing.T, open Open) {
 	// These share a database, and each has prefixes of its own, so none meets a pass that another has left.
 	all := scenarios{
-		"RebuiltTableStopsOnlyItsOwnJobs":       rebuiltTableStopsOnlyItsOwnJobs,
-		"RenamedAndRebuiltTableIsNoticed":       renamedAndRebuiltTableIsNoticed,
-		"DroppedTableNeedsAnUninstall":          droppedTableNeedsAnUninstall,
-		"CopyRenamedIntoPlaceIsNoticed":         copyRenamedIntoPlaceIsNoticed,
-		"ReportModeOutlastsTheTriggers":         reportModeOutlastsTheTriggers,
-		"OnlyTheUpdateTriggersAreLost":          onlyTheUpdateTriggersAreLost,
-		"ResourceBelongsToItsLongestPrefix":     resourceBelongsToItsLongestPrefix,
-		"ExemptOperationsNeedNoTriggers":        exemptOperationsNeedNoTriggers,
-		"PrintedUninstallIsRepeatable":          printedUninstallIsRepeatable,
-		"LeaderThatKeepsItsTokenNoticesTheLoss": leaderThatKeepsItsTokenNoticesTheLoss,
+		"RebuiltTableStopsOnlyItsOwnJobs":         rebuiltTableStopsOnlyItsOwnJobs,
+		"RenamedAndRebuiltTableIsNoticed":         renamedAndRebuiltTableIsNoticed,
+		"DroppedTableNeedsAnUninstall":            droppedTableNeedsAnUninstall,
+		"CopyRenamedIntoPlaceIsNoticed":           copyRenamedIntoPlaceIsNoticed,
+		"ScriptGuardsACopyWhileTheOriginalExists": scriptGuardsACopyWhileTheOriginalExists,
+		"PrintedUninstallNoticesARename":          printedUninstallNoticesARename,
+		"ReportModeOutlastsTheTriggers":           reportModeOutlastsTheTriggers,
+		"OnlyTheUpdateTriggersAreLost":            onlyTheUpdateTriggersAreLost,
+		"ResourceBelongsToItsLongestPrefix":       resourceBelongsToItsLongestPrefix,
+		"ExemptOperationsNeedNoTriggers":          exemptOperationsNeedNoTriggers,
+		"PrintedUninstallIsRepeatable":            printedUninstallIsRepeatable,
+		"LeaderThatKeepsItsTokenNoticesTheLoss":   leaderThatKeepsItsTokenNoticesTheLoss,
 	}
 	run(t, open, "Migrations", func(g *guard) { g.each(all) })
 	run(t, open, "TableWithoutAPrefixStopsEveryJob", tableWithoutAPrefixStopsEveryJob)
-	run(t, open, "UpgradeRefusesATableThatWasDroppedEarlier", upgradeRefusesATableThatWasDroppedEarlier)
+}
+
+// RunUpgradeToTheCheck tests the installation that adds the check for lost triggers, for a guard whose check has no
+// version. forget is the SQL that empties the check's lists, as they were before it existed.
+func RunUpgradeToTheCheck(t *testing.T, open Open, forget string) {
+	run(t, open, "RefusesATableThatWasDroppedEarlier", func(g *guard) { upgradeRefusesATableThatWasDroppedEarlier(g, forget) })
 }
 
 // watched is a table whose resources begin with a prefix.
@@ -169,14 +175,48 @@ func droppedTableNeedsAnUninstall(g *guard) {
 func copyRenamedIntoPlaceIsNoticed(g *guard) {
 	swapped := g.table("swapped", "swapped/").guard()
 	g.admin("CREATE TABLE copy" + watchedColumns + "; ALTER TABLE swapped RENAME TO retired; ALTER TABLE copy RENAME TO swapped")
-	defer g.Uninstall("retired", false) // only PostgreSQL leaves it guarded
 	g.refuses("swapped/1", reinstall)
 	swapped.statusShows(reinstall, swapped.repairFlags())
 
-	g.command(swapped.installFlags()...)
-	g.admits("swapped/1")
-	g.wantRefusal("a write", g.try(g.Writer, "INSERT INTO swapped VALUES ('1', 0)"), noToken)
+	guardtest.WantText(g.t, g.command(swapped.installFlags()...), `retired +warning: it is no longer guarded`)
+	swapped.wantOnlyItGuarded("retired")
+}
+
+func scriptGuardsACopyWhileTheOriginalExists(g *guard) {
+	swapped := g.table("switched", "switched/").guard()
+	g.admin("CREATE TABLE copy" + watchedColumns + "; ALTER TABLE switched RENAME TO original; ALTER TABLE copy RENAME TO switched")
+	if !g.FollowsRenames && !g.Embedded {
+		guardtest.WantText(g.t, fmt.Sprint(g.Client(swapped.script())), "first run "+uninstall+` --table \w+\.switched`)
+		g.must("the uninstallation", g.Client(g.command("uninstall", "--table", swapped.name, "--print")))
+	}
+	g.must("the script", g.Client(swapped.script()))
+	swapped.wantOnlyItGuarded("original")
+}
+
+// wantOnlyItGuarded checks that the table has taken over the guard of the one that it has replaced, and drops that.
+func (w watched) wantOnlyItGuarded(replaced string) {
+	g := w.g
+	g.t.Helper()
+	g.ok("INSERT INTO " + replaced + " VALUES ('1', 0)")
+	g.admin("DROP TABLE " + replaced)
+	g.admits(w.prefix + "1")
+	g.wantRefusal("a write", g.try(g.Writer, "INSERT INTO "+w.name+" VALUES ('1', 0)"), noToken)
 	g.command("status")
+}
+
+func printedUninstallNoticesARename(g *guard) {
+	g.table("formal", "formal/").guard() // without any prefix, the last pass would cover every scenario's resources
+	g.table("former", "former/").guard()
+	g.admin("ALTER TABLE former RENAME TO latter")
+	script := func(name string) error { return g.Client(g.command("uninstall", "--table", name, "--print")) }
+	if !g.FollowsRenames {
+		guardtest.WantText(g.t, fmt.Sprint(script("latter")), "renamed.*earlier name")
+		g.must("the script for the earlier name", script("former"))
+	}
+	g.must("the script", script("latter"))
+	g.ok("INSERT INTO latter VALUES ('1', 0)")
+	g.admin("DROP TABLE latter")
+	g.admits("former/1")
 }
 
 func reportModeOutlastsTheTriggers(g *guard) {
@@ -253,11 +293,12 @@ func tableWithoutAPrefixStopsEveryJob(g *guard) {
 	g.refuses("other", reinstall)
 }
 
-func upgradeRefusesATableThatWasDroppedEarlier(g *guard) {
+func upgradeRefusesATableThatWasDroppedEarlier(g *guard, forget string) {
 	kept, dropped, other := g.table("kept", "kept/"), g.table("dropped", "kept/"), g.table("other", "other/")
 	for _, w := range []watched{kept, dropped, other} {
-		guardtest.Fence(g.t, testbin.Oldest(g.t), nil, append(w.installFlags(), g.Target)...)
+		g.install(w.options())
 	}
+	g.admin(forget)
 	g.admin("DROP TABLE dropped")
 	g.commandFails(exitFailure, uninstall+` \S+ --table (\w+\.)?dropped`, kept.installFlags()...)
 	guardtest.WantText(g.t, fmt.Sprint(g.Client(kept.script())), uninstall)
