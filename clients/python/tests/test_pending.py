@@ -19,7 +19,7 @@ from counters import ASYNCPG, asyncpg, dbapi, engine, latest, new_counter, orm, 
 from highwater.sqlalchemy import fenced, fenced_async
 from test_fenced import CONNECT, MYSQLCLIENT, POSTGRES
 
-REMEDY = "Commit or roll back before you take the lease"
+REMEDY = "Commit or roll back just before "
 
 
 def mysqlclient(stack, database):
@@ -49,9 +49,11 @@ def is_saved(database, name):
 
 class PendingWrites(unittest.TestCase):
     def assert_refused(self, holder, name):
-        self.assertRaisesRegex(highwater.BadRequest, REMEDY, client.hold(f"counts/{name}", seal=holder.seal).__enter__)
+        sealing = client.hold(f"counts/{name}", seal=holder.seal)
+        when = "the block" if holder.seal is holder.fenced else "you take the lease"
+        self.assertRaisesRegex(highwater.BadRequest, REMEDY + when, sealing.__enter__)
         with client.hold(f"counts/{name}") as lease:
-            self.assertRaisesRegex(highwater.BadRequest, REMEDY, holder.add, lease, 7)
+            self.assertRaisesRegex(highwater.BadRequest, REMEDY + "the block", holder.add, lease, 7)
 
     def test_a_failure_after_a_seal_or_a_block_saves_no_earlier_debit(self):
         name = uuid.uuid4().hex
@@ -117,6 +119,24 @@ class PendingWrites(unittest.TestCase):
             holder = dbapi(stack, "sqlite", connect=lambda: connection)
             holder.query(debit("attached"))
             self.assert_refused(holder, "attached")
+
+
+class BetweenBlocks(unittest.TestCase):
+    def test_the_cure_for_a_read_needs_no_new_lease(self):
+        cure = r"Call session.commit\(\) and session.expire_all\(\) just before the block"
+        for database in "postgresql", "mysql":
+            with self.subTest(database), Books(database) as books, Session(engine(books, database)) as session:
+                name = books.new()
+                with client.hold(f"bills/{name}", seal=session) as lease:
+                    bill = session.get(Bill, name)
+                    for amount in 100, 101:
+                        self.assertEqual(bill.amount, amount)
+                        self.assertRaisesRegex(highwater.BadRequest, cure, fenced(session, lease).__enter__)
+                        session.commit()
+                        session.expire_all()
+                        with fenced(session, lease):
+                            bill.amount += 1
+                self.assertEqual(books.amount(name), 102)
 
 
 class Sessions(unittest.TestCase):

@@ -12,6 +12,8 @@ from functools import partial
 from unittest import mock
 
 import asyncpg
+import mariadb
+import mysql.connector
 import MySQLdb
 import psycopg
 import psycopg2
@@ -59,6 +61,8 @@ class Blocking(unittest.TestCase):
         targets = [self.enterContext(closing(driver.connect(postgres().url))) for driver in (psycopg, psycopg2)]
         for driver in pymysql, MySQLdb:
             targets.append(driver.connect(host="127.0.0.1", port=Relay(socket.AF_UNIX, MYSQL).port, user="root"))
+        for connect in mariadb.connect, partial(mysql.connector.connect, ssl_disabled=True):
+            targets.append(connect(host="127.0.0.1", port=Relay(socket.AF_UNIX, MYSQL).port, user="root"))
         targets.append(sqlalchemy.create_engine(postgres().url.replace("postgres:", "postgresql:", 1)))
         self.enterContext(mock.patch("highwater._holding.proxy.TIMEOUT", 0))
         mute = self.enterContext(socket.create_server(("127.0.0.1", 0)))

@@ -29,6 +29,10 @@ open_managers = _reader("_num_transactions")
 asyncpg_transaction, asyncpg_state, asyncpg_managed = map(_reader, ("_top_xact", "_state.name", "_managed"))
 asyncpg_transport, pymysql_socket = _reader("_transport"), _reader("_sock")
 pymysql_was_closed = _reader("_closed")
+# MariaDB's connector. Its public `socket` closes the descriptor when it is collected.
+mariadb_was_closed, mariadb_get_descriptor = _reader("_closed"), _reader("_get_socket")
+# MySQL's connector
+connector_pooled, connector_socket = _reader("_cnx"), _reader("_socket.sock")
 # Django
 test_state = _reader("_TestState")
 # SQLAlchemy

@@ -5,6 +5,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext, supp
 from typing import Any
 
 from .._errors import OutcomeUnknown
+from .._sql import drivers
 from .._sql.block import Block
 from .._sql.guard import Guard
 from .._system.background import complete
@@ -31,6 +32,14 @@ def _before_each_call(driver: Any, method: str, hook: Callable[..., None]) -> It
 @contextmanager
 def on_mysql(driver: Any, guard: Guard) -> Iterator[None]:
     """After a commit, the server does not show which transaction that committed."""
+    with _before_each_call(driver, "commit", lambda: complete(guard.before_commit())):
+        with (_on_connector if drivers.is_connector(driver) else _on_mysqldb)(driver, guard):
+            yield
+
+
+@contextmanager
+def _on_mysqldb(driver: Any, guard: Guard) -> Iterator[None]:
+    """In mysqlclient and PyMySQL, every statement passes through `query`."""
     session = driver.thread_id()  # no round trip
 
     def check(sql: str = "", *_args: object, **_kwargs: object) -> None:
@@ -41,9 +50,42 @@ def on_mysql(driver: Any, guard: Guard) -> Iterator[None]:
             )
         complete(guard.before_statement(sql))
 
-    with _before_each_call(driver, "commit", lambda: complete(guard.before_commit())):
-        with _before_each_call(driver, "query", check):
+    with _before_each_call(driver, "query", check):
+        yield
+    if not drivers.is_closed(driver):
+        check()  # the counters of a new session could pass for a commit
+
+
+@contextmanager
+def _on_connector(driver: Any, guard: Guard) -> Iterator[None]:
+    """The connectors have no method through which every statement passes, so the reconnection itself is refused."""
+    def refuse(*_args: object, **_kwargs: object) -> None:
+        raise OutcomeUnknown(
+            "the driver would reconnect inside the fenced block, and the new session would have no token; ping or "
+            "reconnect before the block"
+        )
+
+    def check(query: str = "", *_args: object, **_kwargs: object) -> None:
+        complete(guard.before_statement(query))
+
+    if drivers.is_from(driver, "mariadb"):
+        with _before_each_call(driver, "reconnect", refuse):
             yield
+    else:
+        own = drivers.unpooled(driver)
+        with _before_each_call(own, "connect", refuse), _before_each_call(own, "cmd_query", check):
+            yield
+
+
+@contextmanager
+def without_auto_reconnect(driver: Any) -> Iterator[None]:
+    """MariaDB's connector would run the statement after an ignored error in a new session, which has no token."""
+    was_on, driver.auto_reconnect = driver.auto_reconnect, False
+    try:
+        yield
+    finally:
+        if not drivers.is_closed(driver):
+            driver.auto_reconnect = was_on
 
 
 def on_psycopg(driver: Any, block: Block) -> AbstractContextManager[None]:

@@ -14,19 +14,21 @@ from sqlalchemy.orm import Session
 
 from .._errors import Refusal
 from .._sql import private
+from .._sql.guard import just_before
 
 
-def require_no_objects(target: Any) -> None:
+def require_no_objects(target: Any, sealing: bool) -> None:
     """An object that has expired is allowed, because the block loads it again."""
     if not isinstance(target, Session):
         return
     loaded = [state.obj() for state in target.identity_map.all_states() if _has_values(state)]
     if objects := [*target.new, *target.deleted, *loaded]:
-        save = "flush()" if _is_managed(target) else "commit(), which also saves the changes so far,"
+        save = "flush()" if _is_managed(target) else "commit()"
         raise Refusal(
             f"the session holds a loaded or pending {type(objects[0]).__name__} from before the fenced block, which "
-            f"may be outdated. Before you take the lease, read the keys that you need, and call session.{save} and "
-            "session.expire_all(). From then on, read no attribute and load nothing until you are inside the block"
+            f"may be outdated. Call session.{save} and session.expire_all() {just_before(sealing)}. "
+            + ("" if _is_managed(target) else "That commit also saves the changes so far. ")
+            + "From then on, read no attribute and load nothing until you are inside the block"
         )
 
 
@@ -46,7 +48,7 @@ def refusing_detached(session: Any) -> Iterator[None]:
         event.remove(session, "before_attach", attaching)
 
 
-def is_explicit(target: Any) -> bool:
+def is_explicit(target: Any, sealing: bool = False) -> bool:
     """Report whether the application will end the open transaction of a Session or Connection."""
     if (transaction := target.get_transaction()) is None:
         return False
@@ -56,13 +58,13 @@ def is_explicit(target: Any) -> bool:
         if transaction.origin is orm.SessionTransactionOrigin.AUTOBEGIN:  # it is also BEGIN if a savepoint began it
             return False
     elif lender := _lender(target):
-        return is_explicit(lender)
+        return is_explicit(lender, sealing)
     elif hasattr(transaction, "xid"):  # a two-phase transaction never begins by itself
         return True
     name = "session" if isinstance(target, Session) else "connection"
     raise Refusal(
-        f"the {name} is in a transaction that the application may want to commit itself. Commit or roll back before "
-        f"you take the lease, or begin the transaction with `with {name}.begin()`"
+        f"the {name} is in a transaction that the application may want to commit itself. Commit or roll back "
+        f"{just_before(sealing)}, or begin the transaction with `with {name}.begin()`"
     )
 
 
