@@ -1,9 +1,7 @@
 import { claimAll, enterCall, enterOn, inOrder, type Queries } from "./claims.js";
-import { firstRow, has, isCallback, isQueryable, surviveErrors } from "./drivers.js";
+import { firstRow, has, isCallback, isQueryable, type Run, surviveErrors } from "./drivers.js";
 import { BadRequest } from "./errors.js";
 import type { Lease } from "./lease.js";
-
-type Run = (text: string) => PromiseLike<unknown>;
 
 /**
  * Presents the leases' tokens in a PostgreSQL transaction that the caller has begun and will end.

@@ -134,6 +134,31 @@ scenario("a connection whose ROLLBACK fails is closed", async ({ db, lease, writ
   assert.deepEqual(await amounts(), []);
 });
 
+scenario("a missing or forbidden procedure fails the block, and names the remedy", async (s) => {
+  const message = (procedure) => `the guard lacks fence.${procedure}, or this user may not call it; ` +
+    'run "highwater fence install" with this user as a --writer';
+  const fails = (db, procedure, errno) => assert.rejects(fenced(db, s.lease, () => s.write(1, db)), (error) => {
+    assert.deepEqual([error.name, error.message, error.cause.errno], ["HighwaterError", message(procedure), errno]);
+    return true;
+  });
+  await s.db.query("CREATE USER partial@localhost");
+  await s.db.query("GRANT ALL ON shop.* TO partial@localhost");
+  // Another host name makes it another database, for which no check for lost triggers has passed.
+  const connect = (user) => s.connect({ uri: process.env.MYSQL_URL.replace("root@localhost", `${user}@partial`) });
+  await fails(await connect("partial"), "take_over", 1370);
+  const [routines] = await s.db.query("SELECT routine_type AS type, routine_name AS name FROM information_schema.routines " +
+    "WHERE routine_schema = 'fence' AND routine_name <> 'check_tables'");
+  for (const { type, name } of routines) await s.db.query(`GRANT EXECUTE ON ${type} fence.${name} TO partial@localhost`);
+  await fails(await connect("partial"), "check_tables", 1370);
+
+  const root = await connect("root"), { query } = root;
+  for (const procedure of ["take_over", "check_tables"]) {
+    root.query = (text, values) => query.call(root, text.replace(`fence.${procedure}`, "fence.absent"), values);
+    await fails(root, procedure, 1305);
+  }
+  assert.deepEqual(await s.amounts(), []);
+});
+
 scenario("a foreign lock makes the guard busy, and a cancelled seal closes its connection", async (s) => {
   await fenced(s.db, s.lease, () => {});
   await s.other.beginTransaction();

@@ -9,7 +9,7 @@ import { BadRequest, Client, Evicted, fenced, LeaseLost, Unavailable } from "hig
 import { TestClient } from "highwater/testing";
 
 const blocks = [...readFileSync(process.argv[2], "utf8").matchAll(/```ts\n(.*?)```/gs)].map((match) => match[1]);
-const file = new URL("recipe-patterns.js", import.meta.url);
+const file = new URL("recipe-patterns.ts", import.meta.url);
 writeFileSync(file, blocks.filter((block) => block.includes("export async function")).join(""));
 const { campaign, findLeader, withBoth } = await import(file);
 const newClient = () => new Client({ timeoutMs: 60000 });

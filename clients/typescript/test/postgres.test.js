@@ -52,6 +52,35 @@ function eitherWay(name, body) {
   scenario(`${name}, through a wrapper`, (s) => body({ ...s, connection: wrap(s.db) }));
 }
 
+scenario("a tracer that wraps query inside a block serves the commit and later users, but no late task", async (s) => {
+  const replace = [
+    (db, value) => db.query = value,
+    (db, value) => Object.defineProperty(db, "query", { value, configurable: true, writable: true }),
+  ];
+  for (const [amount, install] of replace.entries()) {
+    const connection = await s.connect(), traced = [];
+    const late = await fenced(connection, s.lease, async (db) => {
+      const query = db.query.bind(db);
+      install(db, async (text, values) => {
+        await traced.push(text); // a tracer may wait before it forwards the call
+        return query(text, values);
+      });
+      await s.write(amount, db);
+      return [() => db.query("SELECT 1"), () => query("SELECT 1")];
+    });
+    for (const use of late) await assert.rejects(use, BadRequest);
+    await connection.query("SELECT 2");
+    assert.match(traced.join(), /^INSERT.*COMMIT,SELECT 2$/);
+  }
+  await fenced(s.db, s.lease, (db) => {
+    const { query } = db;
+    db.query = assert.fail;
+    db.query = query;
+  });
+  assert.equal(s.db.query, pg.Client.prototype.query);
+  await s.expectAmounts(0, 1);
+});
+
 scenario("a real cluster's revoked token is stale, and the error shows the mark", async (s) => {
   const client = new Client({ timeoutMs: 60000 });
   const hour = { ttlMs: 3600000 };

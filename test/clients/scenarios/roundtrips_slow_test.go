@@ -22,10 +22,12 @@ func TestRoundTripsMatchTheManual(t *testing.T) {
 		db.CheckRoundTrips(t, "Python, `sqlalchemy.fenced` with `pool_pre_ping`", py.Helper("session"))
 		if db.Kind == "mysql" {
 			db.CheckRoundTrips(t, "TypeScript, `fenced`", node.Helper("mysql2"))
+			db.CheckRoundTrips(t, "TypeScript, `fenced` for Knex", node.Helper("knex-mysql2"))
 			continue
 		}
 		db.CheckRoundTrips(t, "Go, `fencepgx.InTx`", goHelper("pgx"))
 		db.CheckRoundTrips(t, "TypeScript, `fenced`", node.Helper("pg"))
 		db.CheckRoundTrips(t, "TypeScript, `fenced` with a wrapper", node.Helper("wrapper"))
+		db.CheckRoundTrips(t, "TypeScript, `fenced` for Knex", node.Helper("knex"))
 	}
 }

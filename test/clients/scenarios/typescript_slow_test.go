@@ -2,7 +2,10 @@
 
 package scenarios
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestTypeScriptFencesAWriteOnEachRuntime(t *testing.T) {
 	t.Parallel()
@@ -19,4 +22,12 @@ func TestTypeScriptFencesAWriteOnEachRuntime(t *testing.T) {
 			t.Errorf("smoke.js printed %q on %s, want ok", out, runtime)
 		}
 	}
+}
+
+func TestTypeScriptLibrariesBehindPgBouncer(t *testing.T) {
+	t.Parallel()
+	database := strings.TrimPrefix(guardedPostgres(t), "POSTGRES_URL=")
+	env := []string{"POSTGRES_URL=" + pooled(t, database), "PRISMA_MODULES=" + nodeTools + "/prisma/node_modules"}
+	// PgBouncer 1.18 mishandles the ordinary queries of postgres.js, which describes a statement before it runs it.
+	run(t, env, "node", "--test-skip-pattern=^(postgres|drizzle-postgres-js)$", nodeScript(t, "recipes.test.js"), typeScriptPage)
 }

@@ -50,7 +50,9 @@ func TestTypeScriptLibraries(t *testing.T) {
 	guardPayments(t, "mysql://root@/shop?socket="+socket)
 	env := []string{guardedPostgres(t), "MYSQL_URL=mysql://root@localhost/shop?socketPath=" + socket}
 	prisma := testkit.ByTier(t, "", "", nodeTools+"/prisma/node_modules")
-	run(t, append(env, "PRISMA_MODULES="+prisma), "node", recipes, typeScriptPage)
+	env = append(env, "PRISMA_MODULES="+prisma)
+	run(t, env, "node", recipes, typeScriptPage)
+	run(t, env, "node", nodeScript(t, "orms.test.js"))
 	run(t, env, "node", nodeScript(t, "mysql.test.js"))
 }
 
