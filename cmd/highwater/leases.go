@@ -15,6 +15,7 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/printable"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -231,7 +232,7 @@ func (g *get) Run(ctx context.Context, c *client.Client, out *streams) error {
 	if err != nil {
 		return err
 	}
-	return out.print(wire.FromLease(held), func(w io.Writer) { leaseTable(w, []lease.Lease{held}, recordDetails) })
+	return out.print(wire.FromLease(held), func(w io.Writer) { leaseTable(w, []lease.Lease{held}, record.details) })
 }
 
 type list struct {
@@ -255,7 +256,7 @@ func (l *list) Run(ctx context.Context, c *client.Client, out *streams) error {
 		Waiters []wire.Waiter `json:"waiters,omitempty"`
 	}{wire.FromLeases(leases, "").Leases, wire.FromWaiters(waiters).Waiters}
 	return out.print(view, func(w io.Writer) {
-		leaseTable(w, leases, recordLabel)
+		leaseTable(w, leases, record.label)
 		if len(waiters) > 0 {
 			fmt.Fprintln(w)
 			waiterTable(w, waiters)
@@ -321,14 +322,14 @@ func (t *token) Run(ctx context.Context, c *client.Client, out *streams) error {
 }
 
 // leaseTable puts each remark in its row, because scripts take each line for a lease, and cron mails what is on stderr.
-func leaseTable(w io.Writer, leases []lease.Lease, describeRecord func(lease.Lease) string) {
+func leaseTable(w io.Writer, leases []lease.Lease, describe func(record) string) {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "RESOURCE\tTOKEN\tHOLDER\tREMAINING\tTTL\tGRANTED AT")
 	for _, held := range leases {
 		fmt.Fprintf(table, "%s\t%d\t%s\t%v\t%v\t%s",
 			held.Resource, held.Token, held.Holder, held.Remaining, held.TTL, wire.Time(held.GrantedAt))
-		if record := describeRecord(held); record != "" {
-			fmt.Fprintf(table, "\t(%s)", record)
+		if r, ok := recordOf(held); ok {
+			fmt.Fprintf(table, "\t(%s)", printable.Line(describe(r)))
 		}
 		if held.Restored {
 			fmt.Fprint(table, "\t(restored: cannot be renewed)")

@@ -9,50 +9,46 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// recordWords has the name of each kind of record or marker, and what revoking it does.
-var recordWords = map[once.Kind]struct{ name, removal string }{
-	once.Succeeded: {"finished run", "this allows a rerun: the next host that starts this run repeats the job"},
-	once.Coalesced: {"Celery's record of a coalesced run", "this allows a rerun: the jobs that the run has covered will run too"},
-	once.Ended:     {"Celery's record of an ended job", "this allows a rerun: if the broker delivers the job again, it runs again"},
-	once.Started:   {"Celery's marker of a started job", "the job's crashes are counted from the start again"},
-	once.Ending:    {"Celery's marker of an ending job", "a copy of the job's message can run again"},
+// record is a lease that nobody holds in order to work. The results of its methods contain untrusted text.
+type record struct {
+	lease.Lease
+	once.Description
 }
 
-// recordLabel names a record or a marker in a list. It returns "" for any other lease.
-func recordLabel(l lease.Lease) string {
-	switch kind, job, id := once.Classify(l); kind {
-	case once.Ordinary:
-		return ""
-	case once.Succeeded:
-		return fmt.Sprintf("%s %s of %s", recordWords[kind].name, id, job)
-	default:
-		return recordWords[kind].name + " on " + job
+func recordOf(l lease.Lease) (record, bool) {
+	description, ok := once.Describe(l.Resource, l.Metadata)
+	return record{l, description}, ok
+}
+
+// label names the record in a list.
+func (r record) label() string {
+	if r.Run != "" {
+		return fmt.Sprintf("finished run %s of %s", r.Run, r.Job)
 	}
+	return r.Label + " on " + r.Job
 }
 
-// recordStatement says what a record or a marker stands for. It returns "" for any other lease.
-func recordStatement(l lease.Lease) string {
-	switch kind, job, id := once.Classify(l); kind {
-	case once.Ordinary:
-		return ""
-	case once.Succeeded:
-		return fmt.Sprintf("the run %s of %s succeeded on %s at %s", id, job, l.Holder, wire.Time(l.GrantedAt))
-	default:
-		return fmt.Sprintf("%s, left by %s at %s", recordLabel(l), l.Holder, wire.Time(l.GrantedAt))
+// statement says what the record stands for.
+func (r record) statement() string {
+	if r.Run != "" {
+		return fmt.Sprintf("the run %s of %s succeeded on %s at %s", r.Run, r.Job, r.Holder, wire.Time(r.GrantedAt))
 	}
+	return fmt.Sprintf("%s, left by %s at %s", r.label(), r.Holder, wire.Time(r.GrantedAt))
 }
 
-// recordDetails is recordStatement with the time until the record is forgotten.
-func recordDetails(l lease.Lease) string {
-	statement := recordStatement(l)
-	if statement == "" {
-		return ""
+// details is statement with the time until the record is forgotten, and with its purpose.
+func (r record) details() string {
+	details := fmt.Sprintf("%s; forgotten in %v", r.statement(), r.Remaining.Round(time.Second))
+	if r.Run != "" {
+		return details
 	}
-	return fmt.Sprintf("%s; forgotten in %v", statement, l.Remaining.Round(time.Second))
+	return details + ". " + r.Purpose
 }
 
-// recordRemoval says what revoking a record or a marker does. It returns "" for any other lease.
-func recordRemoval(l lease.Lease) string {
-	kind, _, _ := once.Classify(l)
-	return recordWords[kind].removal
+// revocation is statement with what revoking the record does.
+func (r record) revocation() string {
+	if r.Run != "" {
+		return r.statement() + "; this allows a rerun: the next host that starts this run repeats the job"
+	}
+	return r.statement() + ". " + r.Removal
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/printable"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -35,9 +36,10 @@ func (r *revoke) Validate() error {
 func (r *revoke) Run(ctx context.Context, c *client.Client, out *streams) error {
 	token := lease.Token(r.Token)
 	held, err := c.Get(ctx, r.Name) // with --token, only for the report
+	record, isRecord := recordOf(held)
 	if token == 0 {
 		switch vacant, _ := errors.AsType[*lease.Error](err); {
-		case err == nil && recordStatement(held) != "": // nobody holds it, and the result describes it
+		case isRecord: // nobody holds it, and the result describes it
 			token = held.Token
 		case err == nil:
 			token = held.Token
@@ -57,9 +59,9 @@ func (r *revoke) Run(ctx context.Context, c *client.Client, out *streams) error 
 	if err != nil {
 		return err
 	}
-	if held.Token == token && recordStatement(held) != "" {
-		revoked.Note = recordStatement(held) + "; " + recordRemoval(held) // there is no holder to fence
-		return out.print(revoked, func(w io.Writer) { fmt.Fprintf(w, "revoked token %d\n%s\n", token, revoked.Note) })
+	if held.Token == token && isRecord {
+		revoked.Note = record.revocation() // there is no holder to fence
+		return out.print(revoked, func(w io.Writer) { fmt.Fprintf(w, "revoked token %d\n%s\n", token, printable.Line(revoked.Note)) })
 	}
 	state := before.State
 	if state == lease.StateCurrent && before.MinHoldRemaining > 0 { // the lease may have ended meanwhile

@@ -3,49 +3,43 @@ package once
 import (
 	"encoding/json/v2"
 	"regexp"
-
-	"github.com/highwater/highwater/lease"
+	"strings"
 )
 
-// Kind says what a lease stands for, if nobody holds it to work. The console's records.js has the same rules.
-type Kind int
+// Description says what a record stands for. A record is a lease that nobody holds in order to work.
+//
+// The record of a named run has Job and Run. Any other has all fields but Run, which its writer has put in the field
+// "record" of its metadata. Those texts are untrusted.
+type Description struct {
+	Job     string `json:"job"` // the job's resource
+	Run     string `json:"-"`
+	Label   string `json:"label"`
+	Purpose string `json:"purpose"` // what the record does while it exists
+	Removal string `json:"removal"` // what revoking the record does
+}
 
-// Python's Celery adapter leaves all kinds but the first two.
-const (
-	Ordinary  Kind = iota
-	Succeeded      // JOB/.done/RUN, without metadata: a named run has succeeded
-	Coalesced      // JOB/.done/FINGERPRINT, with the run's token in its metadata
-	Ended          // JOB/.done/ID/ATTEMPT, or from v0.17.0 JOB/.done/ID with the token 0: a job has succeeded or failed
-	Started        // JOB/.started/ID/ATTEMPT: a redelivered job is running, or has crashed
-	Ending         // JOB/.ending/ID/ATTEMPT: a job is storing its outcome
-)
+var recordName = regexp.MustCompile(`^(.+)/\.done/([^/]+)$`)
 
-var (
-	recordName = regexp.MustCompile(`^(.+)/\.done/([^/]+)$`)
-	celeryName = regexp.MustCompile(`^(.+)/\.(done|started|ending)/([^/]+)/\d+(?:\.\d+\.\d+)?$`)
-
-	celeryKinds = map[string]Kind{"done": Ended, "started": Started, "ending": Ending}
-)
-
-// Classify returns the kind of a lease. Unless that is Ordinary, it also returns the job's resource, and the name of the
-// run or Celery's ID for it.
-func Classify(l lease.Lease) (kind Kind, job, id string) {
-	if m := celeryName.FindStringSubmatch(l.Resource); m != nil {
-		return celeryKinds[m[2]], m[1], m[3]
+// Describe reports whether a lease is a record, and describes it. The console's records.js has the same rules.
+func Describe(resource string, metadata []byte) (Description, bool) {
+	if !strings.Contains(resource, "/.") {
+		return Description{}, false
 	}
-	m := recordName.FindStringSubmatch(l.Resource)
-	var metadata struct {
-		Token *lease.Token `json:"token"`
+	if len(metadata) == 0 {
+		m := recordName.FindStringSubmatch(resource)
+		if m == nil || !runName.MatchString(m[2]) {
+			return Description{}, false
+		}
+		return Description{Job: m[1], Run: m[2]}, true
 	}
-	switch {
-	case m == nil || !runName.MatchString(m[2]):
-		return Ordinary, "", ""
-	case l.Metadata == nil:
-		return Succeeded, m[1], m[2]
-	case json.Unmarshal(l.Metadata, &metadata) != nil || metadata.Token == nil:
-		return Ordinary, "", ""
-	case *metadata.Token == 0:
-		return Ended, m[1], m[2]
+	var fields struct {
+		Record Description `json:"record"`
 	}
-	return Coalesced, m[1], m[2]
+	err := json.Unmarshal(metadata, &fields)
+	d := fields.Record
+	// An application's own metadata may have a field of that name.
+	if err != nil || d.Label == "" || d.Purpose == "" || d.Removal == "" || !strings.HasPrefix(resource, d.Job+"/.") {
+		return Description{}, false
+	}
+	return d, true
 }

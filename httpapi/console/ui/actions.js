@@ -1,7 +1,7 @@
 // Revocation and leadership transfer. The node enforces the permissions; buttons only reflect them.
 import { item, noResponse, read, request } from './api.js';
 import { confirmAction, dismiss, notify } from './dialog.js';
-import { label, preventsRerun, recordOf, removal, statement } from './records.js';
+import { recordOf, statement } from './records.js';
 import { $, duration, element, plural, printable, second, utc } from './render.js';
 import { readResource } from './resource.js';
 import { staleWarning } from './sections.js';
@@ -52,19 +52,19 @@ export async function revoke(resource, token) {
   else offerEndOfHold(resource, fields, warning);
 }
 
-// confirmRemoval asks about a record or a marker, which has no process behind it.
+// confirmRemoval asks about a record, which has no process behind it.
 function confirmRemoval(record, lease, warning) {
-  const job = printable(record.job), isRun = record.kind === 'run';
-  const what = isRun ? `the record of the run ${record.id} of ${job}` : `${label(record)} on ${job}`;
+  const { run, label, removal } = record, job = printable(record.job);
+  const what = run ? `the record of the run ${run} of ${job}` : `${label} on ${job}`;
   const sentence = statement(record, lease).map((part) => part.textContent ?? part).join('');
   $('reason').value = '';
   confirmAction({
-    question: isRun ? `Allow a rerun of ${record.id} of ${job}?` : `Remove ${what}?`,
-    consequence: `${sentence} ${removal(record)}`,
-    warning, verb: preventsRerun(record) ? 'Allow a rerun' : 'Revoke', subject: `Removing ${what}`, field: 'reason',
+    question: run ? `Allow a rerun of ${run} of ${job}?` : `Remove ${what}?`,
+    consequence: `${sentence} ${removal}`,
+    warning, verb: run ? 'Allow a rerun' : 'Revoke', subject: `Removing ${what}`, field: 'reason',
     async act(reason) {
       await sendRevocation(lease.resource, lease.token, reason);
-      notify(`Removed ${what} at ${utc()}. ${removal(record)}`);
+      notify(`Removed ${what} at ${utc()}. ${removal}`);
     },
   });
 }
@@ -102,7 +102,7 @@ function confirmRevocation(resource, { min_hold_remaining_ms: hold, ...fields },
 function offerEndOfHold(resource, { min_hold_remaining_ms: hold, ...fields }, warning) {
   const { what, affected, grant } = describe(resource, fields);
   if (!hold) return alreadyEnded(grant);
-  const restored = fields.state === 'restored' || fields.holder === 'highwater restore'; // holds that v0.17.0 has stored
+  const restored = fields.state === 'restored';
   confirmAction({
     question: `The lease has ended. End the minimum hold on ${what}?`,
     consequence: `The minimum hold of token ${fields.token} has ${duration(hold)} left. Ending it lets the next holder `

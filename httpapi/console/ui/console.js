@@ -8,7 +8,6 @@ import { hintAtAccess, hintAtSpaces } from './hints.js';
 import { list, oneLease, oneSequence, showCrumbs, showLeases, showPrefixes, showSequences, showSessions } from './lists.js';
 import { readCluster, showCluster, showOverview } from './overview.js';
 import { readQueue, showQueue, showSlots } from './queues.js';
-import { recordOf } from './records.js';
 import { $, printable, setText } from './render.js';
 import { hasBadSegment, readResource } from './resource.js';
 import { readRuns, showRuns } from './runs.js';
@@ -35,7 +34,7 @@ function load() {
   const { prefix = '', after = '', holder, token, resource, session, frozen, restored } = view();
   const page = { prefix, after, ...((frozen || restored) && { limit: 1000 }) };
   const name = resource && !hasBadSegment(resource) && resource; // the section lease explains any other
-  const lockable = name && !recordOf({ resource }) && name, loadRuns = lockable ? readRuns(resource) : undefined;
+  const loadRuns = readRuns(resource);
   const browsing = tab === 'leases' && !resource && !token;
   const leases = holder ? url('inspect/leases', { ...page, holder }) : url('leases', { ...page, ...local });
   const sessions = url('sessions', { ...page, ...local, prefix: '' });
@@ -43,11 +42,11 @@ function load() {
   run('cluster', 'v1/cluster', poll(showCluster, readCluster));
   run('overview', tab === 'overview' && 'v1/inspect/overview', poll(showOverview));
   run('grant', item('tokens', token), poll(showToken, readToken));
-  run('runs', lockable, poll(showRuns, loadRuns));
+  run('runs', name, poll(showRuns, loadRuns));
   run('lease', resource, poll(showLease, readResource));
-  run('slots', item('inspect/slots', lockable, {}), poll(showSlots));
-  run('history', item('inspect/history', name, {}), poll(showHistory(resource), readHistory(loadRuns)));
-  run('queue', item('queues', lockable), poll(showQueue, readQueue(resource)));
+  run('slots', item('inspect/slots', name, {}), poll(showSlots));
+  run('history', item('inspect/history', name, {}), poll(showHistory(resource), readHistory(resource, loadRuns)));
+  run('queue', item('queues', name), poll(showQueue, readQueue(resource)));
   run('prefixes', browsing && !holder && !restored && url('inspect/prefixes', { prefix }), poll(showPrefixes));
   run('leases', browsing && leases,
     poll(showLeases, list('leases', 'resource', { keep: restored && ((l) => l.restored), one: oneLease(holder) })));

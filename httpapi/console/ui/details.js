@@ -2,11 +2,11 @@
 import { revoke } from './actions.js';
 import { read } from './api.js';
 import { timeline } from './charts.js';
-import { absence, lifetime, preventsRerun, recordOf, remark, statement } from './records.js';
+import { absence, lifetime, recordOf, remark, statement } from './records.js';
 import {
   $, command, count, dateTime, duration, ending, facts, fill, maxRows, second, setParts, setText, truncation, vacancy,
 } from './render.js';
-import { readResource } from './resource.js';
+import { readLease, readResource } from './resource.js';
 import { creditRuns } from './runs.js';
 import { holderLink, resourceLink, tokenLink } from './view.js';
 
@@ -52,6 +52,7 @@ export function showLease(lease, section) {
   const { state, holder, token, ended_token, ttl_ms, session, metadataText, lock_delay_ms, granted_at, taken } = lease;
   const record = (!state || state === free) && recordOf(lease), note = section.querySelector('.note');
   section.classList.toggle('free', state === free);
+  section.classList.toggle('record', Boolean(record));
   if (record) {
     setParts($('summary'), ...(state ? absence(record) : statement(record, lease)));
     facts({ token, metadata: metadataText }, section);
@@ -88,14 +89,14 @@ export function showToken({ token, resources, restored, ...fields }, section) {
   ]);
 }
 
-// readHistory returns a loader for a resource's grants, and for its runs if loadRuns is given.
-export const readHistory = (loadRuns) => async (path, signal) => {
-  const history = await read(path, signal), recorded = await loadRuns?.(path, signal);
-  return { ...history, body: { ...history.body, runs: recorded?.body.runs ?? [] }, pause: recorded?.pause };
+// readHistory returns a loader for a resource's grants and runs, and for its description if it is a record.
+export const readHistory = (resource, loadRuns) => async (path, signal) => {
+  const history = await read(path, signal), recorded = await loadRuns(path, signal);
+  const record = resource.includes('/.') && recordOf((await readLease(resource, signal)).body);
+  return { ...history, body: { ...history.body, runs: recorded.body.runs, record }, pause: recorded.pause };
 };
 
-export const showHistory = (resource) => ({ grants, runs, now, may_revoke }, section) => {
-  const record = recordOf({ resource });
+export const showHistory = (resource) => ({ grants, runs, record, now, may_revoke }, section) => {
   creditRuns(grants, runs);
   for (const g of grants) {
     g.start = Date.parse(g.granted_at);
@@ -112,7 +113,7 @@ export const showHistory = (resource) => ({ grants, runs, now, may_revoke }, sec
   setText($('hold'), hold && `This lease has a minimum hold for another ${duration(hold)}, which outlasts a release. `
     + 'Revoking the lease ends the hold too.');
   const target = current ?? grants.find((g) => g.min_hold_remaining_ms);
-  const verb = record && preventsRerun(record) ? 'Allow a rerun…' : 'Revoke…';
+  const verb = record?.run ? 'Allow a rerun…' : 'Revoke…';
   setText($('revoke'), current || !target ? verb : 'End the hold…');
   $('revoke').disabled = !target || !may_revoke;
   $('revoke').title = may_revoke ? '' : 'Requires the operate permission for this resource';

@@ -1,6 +1,6 @@
 // The Events tab.
 import { noResponse, request, url } from './api.js';
-import { label, preventsRerun, recordOf } from './records.js';
+import { recordOf } from './records.js';
 import { dateTime, fill, outcome, second, utc } from './render.js';
 import { readableParts, report } from './sections.js';
 import { resourceLink, tokenLink } from './view.js';
@@ -8,11 +8,9 @@ import { resourceLink, tokenLink } from './view.js';
 const entriesBack = 5000; // how many log entries before the present the list starts
 const maxRows = 200;
 
-// happening words an event. It has no metadata, so the kinds of records cannot be told apart.
-function happening({ event, resource, reason }) {
-  const record = recordOf({ resource }), what = record && (preventsRerun(record) ? 'record of a finished run' : label(record));
-  return outcome(event) + (what ? ` (${what})` : '') + (reason ? `: ${reason}` : '');
-}
+// happening words an event. It has no metadata, so only the record of a named run is recognized.
+const happening = ({ event, resource, reason }) =>
+  outcome(event) + (recordOf({ resource }) ? ' (record of a finished run)' : '') + (reason ? `: ${reason}` : '');
 
 // follow returns an updater that reads the event stream, starting in the recent past.
 // It uses fetch because EventSource cannot send an API key.

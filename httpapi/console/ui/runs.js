@@ -6,7 +6,7 @@ import { holderLink, resourceLink, to } from './view.js';
 
 const maxName = 512; // bytes
 
-// readRuns returns a loader for a job's runs, newest first. It also counts the other records, which are Celery's.
+// readRuns returns a loader for a job's runs, newest first. It also counts the job's other records.
 export function readRuns(job) {
   const prefix = `${job}/.done/`;
   let forbidden = false; // not asked again, because each refusal adds a line to the audit log
@@ -24,7 +24,7 @@ export function readRuns(job) {
       forbidden = true;
     }
     const records = leases.map((l) => ({ ...l, ...recordOf(l) })).filter((r) => r.job === job);
-    const runs = records.filter((r) => r.kind === 'run').sort((a, b) => b.token - a.token);
+    const runs = records.filter((r) => r.run).sort((a, b) => b.token - a.token);
     const body = { runs, others: records.length - runs.length, prefix, forbidden };
     return { body, stale, pause: Math.max(1, requests) * second };
   };
@@ -33,11 +33,11 @@ export function readRuns(job) {
 export function showRuns({ runs, others, prefix, forbidden }, section) {
   setText(section.querySelector('h2'), runs.length ? `${plural(runs.length, 'recorded run')}${truncation(runs)}` : '');
   fill(section.querySelector('table'), runs.slice(0, maxRows), (r) => r.resource, (r) => [
-    [r.id, resourceLink(r.resource)[1]], holderLink(r.holder), fullTime(r.granted_at), duration(r.remaining_ms),
+    [r.run, resourceLink(r.resource)[1]], holderLink(r.holder), fullTime(r.granted_at), duration(r.remaining_ms),
   ]);
   const note = section.querySelector('.note');
   if (forbidden) setText(note, `If this is a job, its runs are recorded under ${prefix}, which your API key may not read.`);
-  else if (others) setParts(note, 'Celery keeps ', anchor([plural(others, 'record'), to({ tab: 'leases', prefix })]), ' here.');
+  else if (others) setParts(note, 'Its workers keep ', anchor([plural(others, 'record'), to({ tab: 'leases', prefix })]), ' here.');
   else if (runs.length) setText(note, '');
   else {
     setText(note, 'No run is recorded. Only a success of lock --once or run_once leaves a record, which lasts for 24 hours '
@@ -48,8 +48,8 @@ export function showRuns({ runs, others, prefix, forbidden }, section) {
 // creditRuns gives each grant the name of the run that succeeded under it, if any. That is the host's last grant before
 // its record. Both lists are newest first.
 export function creditRuns(grants, runs) {
-  for (const run of runs) {
-    const grant = grants.find((g) => g.token < run.token && g.holder === run.holder);
-    if (grant) grant.run = run.id;
+  for (const { run, token, holder } of runs) {
+    const grant = grants.find((g) => g.token < token && g.holder === holder);
+    if (grant) grant.run = run;
   }
 }

@@ -41,7 +41,7 @@ func TestConsoleAnswersAnOperator(t *testing.T) {
 			}{
 				{"a job lists its runs", jobListsItsRuns, true},
 				{"a record allows a rerun", recordAllowsARerun, true},
-				{"Celery's leases are named", celerysLeasesAreNamed, false},
+				{"a writer describes its record", writerDescribesItsRecord, false},
 				{"a revocation names the lock delay", revocationNamesTheLockDelay, false},
 				{"an idle pool has past holders", idlePoolHasPastHolders, false},
 				{"a renewed lease is no reservation", renewedLeaseIsNoReservation, false},

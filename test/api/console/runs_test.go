@@ -72,28 +72,41 @@ func recordAllowsARerun(o *operator) {
 }
 
 // The console and the commands each have the rules, so this compares them.
-func celerysLeasesAreNamed(o *operator) {
-	for _, c := range []struct{ name, metadata, label, verb string }{
-		{".done/0123456789abcdef0123456789abcdef", `{"token":7}`, "record of a coalesced run", "Allow a rerun"},
-		{".done/id/0.0.0", `{"token":0}`, "record of an ended job", "Allow a rerun"},
-		{".done/id-of-v0.17.0", `{"token":0}`, "record of an ended job", "Allow a rerun"},
-		{".started/id/0.0.0", `{"runs":2}`, "marker of a started job", "Revoke"},
-		{".ending/id/0.0.0", `{}`, "marker of an ending job", "Revoke"},
-	} {
-		name, label := "tasks/1/"+c.name, c.label+" on tasks/1"
-		o.sh("highwater acquire " + name + " --ttl 1h --metadata '" + c.metadata + "'")
-		o.prints("highwater get "+name, "Celery's "+label)
+func writerDescribesItsRecord(o *operator) {
+	const described = `{"record":{"job":"tasks/1","label":"a <b>marker\u202e","purpose":"It\ncounts.","removal":"It <i>forgets."}}`
+	const label = `a <b>marker\u202e on tasks/1`
+	for _, name := range []string{"tasks/1/.done/0123abcd", "tasks/1/.started/id/0.0.0"} {
+		o.sh("highwater acquire " + name + " --ttl 1h --metadata '" + described + "'")
+		o.prints("highwater get "+name, label)
 		o.visit("tab=leases&prefix=" + name)
-		o.see("#leases", "Celery’s "+label)
+		o.see("#leases", label)
 		o.click("#leases th a")
-		o.see("#lease", "This is Celery’s "+label)
-		o.miss("#lease", "reservation")
-		o.see("#revoke", c.verb)
+		o.see("#summary", "This is "+label)
+		o.see("#lease .note", `It\u000acounts.`)
+		o.see("#history h2", "History")
+		o.see("#revoke", "Revoke")
+		o.miss("main", "No run is recorded")
 		o.click("#revoke")
-		o.see("#dialog", "Remove Celery’s "+label+"?")
+		o.see("#dialog", "Remove "+label+"?")
+		o.see("#dialog", "It <i>forgets.")
 		o.click("#cancel")
 	}
 	o.visitResource("tasks/1")
-	o.see("#runs", "Celery keeps 3 records here")
+	o.see("#runs", "Its workers keep 1 record here")
 	o.miss("#runs", "recorded run")
+
+	for name, metadata := range map[string]string{
+		"tasks/2/.done/0123abcd": `{"token":7}`,
+		"tasks/2/.null":          `{"record":null}`,
+		"tasks/2/.typed":         `{"record":{"job":"tasks/2","label":"l","purpose":"p","removal":1}}`,
+		"tasks/2/.foreign":       described,
+		"tasks/1/plain":          described,
+	} {
+		o.sh("highwater acquire " + name + " --ttl 1h --holder own --metadata '" + metadata + "'")
+		o.prints("highwater get "+name, "Z\n") // no remark follows the time
+		o.visitResource(name)
+		o.see("#lease", "holder own")
+		o.see("#history h2", "Holders")
+		o.see("#revoke", "Revoke")
+	}
 }
