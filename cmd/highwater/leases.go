@@ -304,6 +304,8 @@ func (t *token) Run(ctx context.Context, c *client.Client, out *streams) error {
 		}
 		if !info.EndedAt.IsZero() {
 			fmt.Fprintf(w, ", ended at %s", wire.Time(info.EndedAt))
+		} else if info.State == lease.StateRestored {
+			fmt.Fprint(w, ", ended by a restore")
 		}
 		if info.Note != "" {
 			fmt.Fprintf(w, " (%s)", info.Note)
