@@ -54,10 +54,15 @@ func (i inspector) Totals() (t inspect.Totals) {
 		t = inspect.Totals{
 			Leases: s.leases.resources(), Waiters: s.waiters.Len(),
 			Sessions: s.sessions.Len(), Sequences: s.sequences.Len(),
-			Restored: s.leases.byToken.Rank(tokenKey(s.restored + 1)),
 		}
 	})
+	t.Restored = i.countRestoredWork()
 	return t
+}
+
+func (i inspector) EventsBeginAtRestore() (begin bool) {
+	i.read(func(s *State) { begin = s.restored != 0 && s.dropped == lease.EventID{} })
+	return begin
 }
 
 func (i inspector) Contended(limit int, visible func(string) bool) (top []inspect.Contended) {

@@ -93,8 +93,8 @@ func TestRestoredLeasesLastUntilTheirDeadlines(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l, free := withLeasesOfEachKind(t, c.level)
-			if got := (&Machine{state: l.State}).LongestLease(); got != 119*time.Second {
-				t.Errorf("LongestLease = %v, want 1m59s", got)
+			if _, got := (&Machine{state: l.State}).HeldForWork(); got != 119*time.Second {
+				t.Errorf("the longest lease lasts %v, want 1m59s", got)
 			}
 			all := ListLeases{lease.Page{Limit: lease.MaxPage}}
 			want := l.Query(all).Leases

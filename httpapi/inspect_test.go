@@ -16,6 +16,8 @@ func (*fake) Inspect() (inspect.State, time.Duration, error) { return fakeState{
 
 func (fakeState) Totals() inspect.Totals { return inspect.Totals{Leases: 1} }
 
+func (fakeState) EventsBeginAtRestore() bool { return false }
+
 func (fakeState) Contended(_ int, visible func(string) bool) []inspect.Contended {
 	if !visible("a/1") {
 		return nil

@@ -56,8 +56,11 @@ var getOverview = operation[none, any]{
 			Traffic     []trafficSample     `json:"traffic"`
 			MayTransfer bool                `json:"may_transfer"`
 			MayRead     []string            `json:"may_read"`
+
+			EventsBeginAtRestore bool `json:"events_begin_at_restore,omitzero"`
 		}{
 			state.Totals(), contended, q.api.traffic.samples(time.Now()), q.key.May(auth.Operate, "*"), q.key.Readable(),
+			state.EventsBeginAtRestore(),
 		}
 	}),
 }

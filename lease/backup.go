@@ -15,7 +15,7 @@ type RestoreRequest struct {
 // Restored is the result of a restore.
 type Restored struct {
 	Floor  Floor
-	Ended  int      // resources whose leases can no longer be renewed
+	Ended  int      // resources whose leases can no longer be renewed, without records such as those of named runs
 	Frozen []string // sequences that need a new start
 	// BlockedFor is about how long the last of them stays unavailable, unless its lease is released.
 	BlockedFor time.Duration

@@ -17,7 +17,7 @@ type Recovery struct {
 	ClockDoubt string
 	// MaxFloor is the highest floor that is accepted without FloorRequest.Force.
 	MaxFloor Token
-	// Leases is the number of resources that are held.
+	// Leases is the number of resources that are held, without records such as those of named runs.
 	Leases int
 	// BlockedMS is how many milliseconds the last of them would stay unavailable after finishing the recovery, unless its
 	// lease is released.

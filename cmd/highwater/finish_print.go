@@ -82,6 +82,7 @@ func printFinished(w io.Writer, p *recovery.Plan) {
 }
 
 // describeKept says what a restore or a recovery does with the leases on some resources. The last is over after longest.
+// Records block no work, so the nodes leave them out of both figures.
 func describeKept(resources int, longest time.Duration) string {
 	if resources == 0 {
 		return "No resource is held."

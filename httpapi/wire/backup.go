@@ -6,7 +6,7 @@ import "github.com/highwater/highwater/lease"
 type Restored struct {
 	Floor     lease.Token `json:"floor"`
 	LastToken lease.Token `json:"last_token"`
-	// LeasesEnded counts the resources whose leases can no longer be renewed.
+	// LeasesEnded counts the resources whose leases can no longer be renewed, without records such as those of named runs.
 	LeasesEnded int `json:"leases_ended"`
 	// Frozen lists the sequences whose next value an operator must set.
 	Frozen []string `json:"frozen"`

@@ -14,7 +14,10 @@ const MaxScan = 50_000
 // State is a node's state. The work of a call is bounded, however many leases there are. Log entries are
 // applied during a call, so its result is not a snapshot.
 type State interface {
+	// Totals is an exception to that bound: it visits each lease from before a restore.
 	Totals() Totals
+	// EventsBeginAtRestore reports that a restore or a recovery has discarded the events before those that are retained.
+	EventsBeginAtRestore() bool
 	// Contended returns the visible resources with the most waiters, longest queue first.
 	Contended(limit int, visible func(resource string) bool) []Contended
 	// Search returns the leases whose holder contains text, ignoring case. Unless next is empty, the search
@@ -62,7 +65,8 @@ type Totals struct {
 	Waiters   int `json:"waiters"`
 	Sessions  int `json:"sessions"`
 	Sequences int `json:"sequences"`
-	// Restored counts the leases that cannot be renewed. Unlike in Leases, one on several resources counts once.
+	// Restored counts the leases that cannot be renewed, without records. Unlike in Leases, one on several resources
+	// counts once.
 	Restored int `json:"restored_leases,omitzero"`
 }
 

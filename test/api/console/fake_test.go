@@ -100,6 +100,7 @@ type fakeState struct{}
 func (f *fake) Inspect() (inspect.State, time.Duration, error) { return fakeState{}, 0, nil }
 
 func (fakeState) Totals() inspect.Totals                               { return inspect.Totals{Leases: 1} }
+func (fakeState) EventsBeginAtRestore() bool                           { return false }
 func (fakeState) Contended(int, func(string) bool) []inspect.Contended { return nil }
 func (fakeState) MinHold(lease.Token) time.Duration                    { return 0 }
 func (fakeState) Slots(string) []inspect.Slot                          { return nil }
