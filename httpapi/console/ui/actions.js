@@ -11,8 +11,22 @@ async function send(path, options) {
   return response.json().catch(noResponse);
 }
 
-const sendRevocation = (resource, token, reason) =>
-  send(item('leases', resource, { force: true, token, ...(reason && { reason }) }), { method: 'DELETE' });
+// endedError says that what a dialog offers to end has ended meanwhile, and who holds the resource according to the leader.
+async function endedError(what, resource, token) {
+  const now = await send(item('leases', resource, {}), {}).then(
+    (lease) => `, and ${printable(lease.holder)} now holds ${printable(resource)} with token ${lease.token}`,
+    (error) => (error.code === 'not-held' ? `, and nobody holds ${printable(resource)} now` : ''));
+  return Object.assign(new Error(`The ${what} with token ${token} has already ended${now}`), { final: true });
+}
+
+// sendRevocation ends a lease, a record or a minimum hold, as what says.
+async function sendRevocation(what, resource, token, reason) {
+  try {
+    await send(item('leases', resource, { force: true, token, ...(reason && { reason }) }), { method: 'DELETE' });
+  } catch (error) {
+    throw error.code === 'lease-lost' ? await endedError(what, resource, token) : error;
+  }
+}
 
 // askLeader returns a grant as the leader knows it.
 const askLeader = (token) => send(item('tokens', token, {}), {});
@@ -63,7 +77,7 @@ function confirmRemoval(record, lease, warning) {
     consequence: `${sentence} ${removal}`,
     warning, verb: run ? 'Allow a rerun' : 'Revoke', subject: `Removing ${what}`, field: 'reason',
     async act(reason) {
-      await sendRevocation(lease.resource, lease.token, reason);
+      await sendRevocation('record', lease.resource, lease.token, reason);
       notify(`Removed ${what} at ${utc()}. ${removal}`);
     },
   });
@@ -87,9 +101,10 @@ function confirmRevocation(resource, { min_hold_remaining_ms: hold, ...fields },
         const now = await askLeader(token).catch((error) => { throw Object.assign(error, { unsent: true }); });
         // Only a release starts no lock delay. At most the whole of it is left.
         const left = { ...now, delay: now.state !== 'released' && delay };
+        if (now.state !== 'current' && !now.min_hold_remaining_ms) throw await endedError('lease', resource, token);
         if (now.state !== 'current') return isOpen() ? offerEndOfHold(resource, left) : alreadyEnded(grant);
       }
-      await sendRevocation(resource, token, reason);
+      await sendRevocation('lease', resource, token, reason);
       if (!hold) return notify(`Revoked ${grant} at ${utc()}.`);
       const { state } = await askLeader(token).catch(() => ({}));
       notify(state === 'revoked' ? `Revoked ${grant}, and ended its minimum hold, at ${utc()}.`
@@ -110,7 +125,7 @@ function offerEndOfHold(resource, { min_hold_remaining_ms: hold, ...fields }, wa
       + (fields.delay ? delayNote(fields.delay) : ''),
     affected, warning, verb: 'End the hold', subject: `Ending the minimum hold of ${grant}`,
     async act() {
-      await sendRevocation(resource, fields.token);
+      await sendRevocation('minimum hold', resource, fields.token);
       notify(`Ended the minimum hold of ${grant} at ${utc()}.`);
     },
   });

@@ -21,18 +21,19 @@ export function chart(figure, unit, series) {
   });
 }
 
-// timeline draws one lane per holder and one bar per grant. Grants have a start and an end in Unix milliseconds.
+// timeline draws one lane per holder and one bar per grant. Grants have a start in Unix milliseconds, and a length
+// if that is known.
 export function timeline(grants, now) {
   const start = Math.min(now - 1, ...grants.map((g) => g.start));
-  const span = Math.max(now, ...grants.map((g) => g.end)) - start;
+  const span = Math.max(now, ...grants.map((g) => g.start + (g.length ?? 0))) - start;
   const lanes = new Map();
   for (const g of grants.toReversed()) {
     if (!lanes.has(g.holder)) lanes.set(g.holder, element('div'));
-    const title = printable(`${g.holder}: token ${g.token}, ${duration(g.end - g.start)}, ${outcome(g.state)}`
-      + (g.result ? `, run: ${g.result}` : ''));
+    const title = printable(`${g.holder}: token ${g.token}, ${g.length === undefined ? '' : `${duration(g.length)}, `}`
+      + outcome(g.state) + (g.result ? `, run: ${g.result}` : ''));
     const bar = element('a', '', { className: g.run ? `${g.state} succeeded` : g.state, title, href: tokenLink(g.token)[1], tabIndex: -1 });
     bar.style.left = `${100 * (g.start - start) / span}%`;
-    bar.style.width = `${100 * (g.end - g.start) / span}%`;
+    bar.style.width = `${100 * (g.length ?? 0) / span}%`;
     lanes.get(g.holder).append(bar);
   }
   $('timeline').replaceChildren(...[...lanes].flatMap(([holder, lane]) => [element('span', holder), lane]));

@@ -1,15 +1,16 @@
 // Entry point: maps the URL to sections, and handles the forms. All reads use the node's local state, so they
 // add nothing to the log and work without a leader.
 import { hasKey, item, local, setKey, url } from './api.js';
-import { readHistory, readToken, showHistory, showLease, showSession, showToken } from './details.js';
+import { readDetails, readHistory, readToken, showHistory, showLease, showSession, showToken } from './details.js';
 import { dismiss } from './dialog.js';
 import { follow } from './events.js';
 import { hintAtAccess, hintAtSpaces } from './hints.js';
 import { list, oneLease, oneSequence, showCrumbs, showLeases, showPrefixes, showSequences, showSessions } from './lists.js';
 import { readCluster, showCluster, showOverview } from './overview.js';
 import { readQueue, showQueue, showSlots } from './queues.js';
+import { recordOf } from './records.js';
 import { $, printable, setText } from './render.js';
-import { hasBadSegment, readResource } from './resource.js';
+import { hasBadSegment } from './resource.js';
 import { readRuns, showRuns } from './runs.js';
 import { clear, poll, run, stop } from './sections.js';
 import { at, to, view } from './view.js';
@@ -31,7 +32,7 @@ function currentTab() {
 
 function load() {
   const tab = currentTab();
-  const { prefix = '', after = '', holder, token, resource, session, frozen, restored } = view();
+  const { prefix = '', after = '', holder, token, resource, session, frozen, restored, runs } = view();
   const page = { prefix, after, ...((frozen || restored) && { limit: 1000 }) };
   const name = resource && !hasBadSegment(resource) && resource; // the section lease explains any other
   const loadRuns = readRuns(resource);
@@ -42,14 +43,14 @@ function load() {
   run('cluster', 'v1/cluster', poll(showCluster, readCluster));
   run('overview', tab === 'overview' && 'v1/inspect/overview', poll(showOverview));
   run('grant', item('tokens', token), poll(showToken, readToken));
-  run('runs', name, poll(showRuns, loadRuns));
-  run('lease', resource, poll(showLease, readResource));
+  run('runs', name && to({ resource, runs }), poll(showRuns(resource, runs === 'all'), loadRuns));
+  run('lease', resource, poll(showLease, readDetails));
   run('slots', item('inspect/slots', name, {}), poll(showSlots));
   run('history', item('inspect/history', name, {}), poll(showHistory(resource), readHistory(resource, loadRuns)));
   run('queue', item('queues', name), poll(showQueue, readQueue(resource)));
   run('prefixes', browsing && !holder && !restored && url('inspect/prefixes', { prefix }), poll(showPrefixes));
   run('leases', browsing && leases,
-    poll(showLeases, list('leases', 'resource', { keep: restored && ((l) => l.restored), one: oneLease(holder) })));
+    poll(showLeases, list('leases', 'resource', { keep: restored && ((l) => l.restored && !recordOf(l)), one: oneLease(holder) })));
   run('session', item('sessions', session), poll(showSession));
   run('sessions', tab === 'sessions' && !session && sessions, poll(showSessions, list('sessions', 'session')));
   run('sequences', tab === 'sequences' && sequences,

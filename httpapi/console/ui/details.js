@@ -1,10 +1,10 @@
 // The pages of one resource, one token and one session.
 import { revoke } from './actions.js';
-import { read } from './api.js';
+import { item, read } from './api.js';
 import { timeline } from './charts.js';
 import { absence, lifetime, recordOf, remark, statement } from './records.js';
 import {
-  $, command, count, dateTime, duration, ending, facts, fill, maxRows, second, setParts, setText, truncation, vacancy,
+  $, command, count, dateTime, duration, ending, facts, fill, heldFor, maxRows, second, setParts, setText, truncation, vacancy,
 } from './render.js';
 import { readLease, readResource } from './resource.js';
 import { creditRuns } from './runs.js';
@@ -28,7 +28,7 @@ function wholeTime({ state, taken: { remaining_ms: whole, min_hold_ms: hold, loc
 }
 
 // explain says what keeps a resource from its next holder, and what an operator can do about it.
-function explain({ resource, state, session, token, ended_token, restored, taken }) {
+function explain({ resource, state, token, ended_token, restored, taken }) {
   const revocation = command(`revoke --token ${token ?? ended_token}`, resource);
   if (state === inLockDelay) {
     return ['Its last lease ended without a release, so nobody can acquire it until the delay is over. '
@@ -42,10 +42,15 @@ function explain({ resource, state, session, token, ended_token, restored, taken
     return [`${restoredNote}If you know that it has stopped, end the lease${taken.min_hold_ms ? ' and its minimum hold' : ''}, `
       + 'on all resources that it covers:', revocation];
   }
-  if (state === free || session || taken.renewed) return [];
-  // The node cannot tell a reservation from another lease that has not been renewed yet.
-  return ['If nobody renews this lease, it may be a reservation, which keeps the resource for a queued job until that '
-    + 'starts or the TTL ends. If the job is lost, end the lease, on all resources that it covers:', revocation];
+  return [];
+}
+
+// readDetails is readResource, with the latest grant of a named run's record that no longer exists.
+export async function readDetails(resource, signal) {
+  const { body, stale } = await readResource(resource, signal);
+  if (body.state !== free || !recordOf(body)) return { body, stale };
+  const history = await read(item('inspect/history', resource, {}), signal);
+  return { body: { ...body, last: history.body.grants[0] }, stale: stale || history.stale };
 }
 
 export function showLease(lease, section) {
@@ -54,14 +59,15 @@ export function showLease(lease, section) {
   section.classList.toggle('free', state === free);
   section.classList.toggle('record', Boolean(record));
   if (record) {
-    setParts($('summary'), ...(state ? absence(record) : statement(record, lease)));
+    setParts($('summary'), ...(state ? absence(record, lease.last) : statement(record, lease)));
     facts({ token, metadata: metadataText }, section);
     return setText(note, state ? '' : lifetime(record, lease));
   }
   setText($('summary'), wholeTime(lease));
   const remaining_ms = (state && taken.remaining_ms) || lease.remaining_ms;
   facts({
-    state, holder, token, ttl_ms, remaining_ms, ended_token, session, metadata: metadataText, lock_delay_ms, granted_at,
+    state: state ?? 'held', holder, token, ttl_ms, remaining_ms, ended_token, session, metadata: metadataText, lock_delay_ms,
+    granted_at,
   }, section);
   setParts(note, ...explain(lease));
 }
@@ -100,14 +106,14 @@ export const showHistory = (resource) => ({ grants, runs, record, now, may_revok
   creditRuns(grants, runs);
   for (const g of grants) {
     g.start = Date.parse(g.granted_at);
-    g.end = Math.max(g.start, Date.parse(g.ended_at ?? now)); // the nodes' clocks can differ
+    g.length = heldFor(g, now);
     if (runs.length) g.result = g.run ? `${g.run} succeeded` : 'none recorded';
   }
   section.classList.toggle('job', runs.length > 0);
   setText(section.querySelector('h2'), record ? 'History' : 'Holders');
   timeline(record ? [] : grants, Date.parse(now));
   fill(section.querySelector('table'), grants, (g) => g.token, (g) => [
-    holderLink(g.holder), tokenLink(g.token), dateTime(g.granted_at), duration(g.end - g.start), ending(g), g.result ?? '',
+    holderLink(g.holder), tokenLink(g.token), dateTime(g.granted_at), duration(g.length), ending(g), g.result ?? '',
   ]);
   const current = grants.find((g) => g.state === 'current'), hold = current?.min_hold_remaining_ms;
   setText($('hold'), hold && `This lease has a minimum hold for another ${duration(hold)}, which outlasts a release. `

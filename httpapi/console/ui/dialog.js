@@ -36,6 +36,7 @@ function showWaiting(waiting) {
 
 // confirmAction opens the dialog with at most one input field. act runs on confirmation, with the field's value and a
 // function that reports whether this dialog is still open. subject names the action in a notice of its failure.
+// If act throws an error that is final, the action cannot be confirmed again.
 export function confirmAction({ question, consequence, affected = [], warning = '', verb, subject, field, act }) {
   const signal = dismiss(), isOpen = () => !signal.aborted && $('dialog').open;
   for (const [id, text] of Object.entries({ question, consequence, confirm: verb, failure: warning })) {
@@ -52,19 +53,23 @@ export function confirmAction({ question, consequence, affected = [], warning = 
     showWaiting(true);
     $('cancel').focus(); // a disabled button would take the focus out of the dialog
     setText($('failure'), '');
+    let final = false;
     try {
       await act(field && $(field).value, isOpen);
       if (isOpen()) $('dialog').close();
     } catch (error) {
       const unapplied = error.unsent || error.problem?.applied === 'no';
-      uncertain ||= !(unapplied || error.status < 500);
+      uncertain ||= !(unapplied || error.final || error.status < 500);
+      final = Boolean(error.final);
       const outcome = uncertain ? ' The change may have been applied.' : unapplied ? ' Nothing was changed.' : '';
       const text = `${error.message}.${outcome}`;
       if (isOpen()) setText($('failure'), text);
       else notify(`${subject} failed at ${utc()}. ${text}`);
     }
     announce();
-    if (!signal.aborted) showWaiting(false);
+    if (signal.aborted) return;
+    showWaiting(false);
+    $('confirm').disabled = final;
   };
   $('dialog').showModal();
 }

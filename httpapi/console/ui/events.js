@@ -1,7 +1,7 @@
 // The Events tab.
-import { noResponse, request, url } from './api.js';
+import { noResponse, read, request, url } from './api.js';
 import { recordOf } from './records.js';
-import { dateTime, fill, outcome, second, utc } from './render.js';
+import { $, count, dateTime, fill, outcome, second, setText, utc } from './render.js';
 import { readableParts, report } from './sections.js';
 import { resourceLink, tokenLink } from './view.js';
 
@@ -11,6 +11,13 @@ const maxRows = 200;
 // happening words an event. It has no metadata, so only the record of a named run is recognized.
 const happening = ({ event, resource, reason }) =>
   outcome(event) + (recordOf({ resource }) ? ' (record of a finished run)' : '') + (reason ? `: ${reason}` : '');
+
+// explainEmpty says why the list has no event.
+async function explainEmpty(signal) {
+  const { body } = await read('v1/inspect/overview', signal);
+  return `No event in the last ${count(entriesBack)} log entries.`
+    + (body.events_begin_at_restore ? ' A restore or a recovery has discarded all events from before it.' : '');
+}
 
 // follow returns an updater that reads the event stream, starting in the recent past.
 // It uses fetch because EventSource cannot send an API key.
@@ -45,7 +52,7 @@ export const follow = (prefix) => {
       return 0;
     }
     const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-    for (let text = ''; ;) {
+    for (let text = '', whyEmpty; ;) { // a restore ends the stream, so whyEmpty stays true
       const { value, done } = await reader.read().catch(noResponse);
       if (done) throw new Error('The stream has ended');
       hear();
@@ -68,6 +75,7 @@ export const follow = (prefix) => {
       }
       recent = recent.slice(-maxRows);
       if (last) tooOld = false;
+      setText($('no-events'), recent.length ? '' : whyEmpty ??= await explainEmpty(signal));
       section.dataset.seen = utc();
       report(section, '');
       const events = recent.map(({ data, ...fields }) => ({ ...JSON.parse(data), ...fields })).reverse();

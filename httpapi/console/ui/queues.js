@@ -2,7 +2,7 @@
 import { item, read } from './api.js';
 import { remark } from './records.js';
 import {
-  $, anchor, count, dateTime, duration, ending, fill, maxRows, plural, setParts, setText, truncation, vacancy,
+  $, anchor, count, dateTime, duration, ending, fill, heldFor, maxRows, plural, setParts, setText, truncation, vacancy,
 } from './render.js';
 import { holderLink, resourceLink, tokenLink } from './view.js';
 
@@ -55,6 +55,6 @@ export function showSlots({ slots, past = [] }, section) {
   ]);
   fill($('past'), past, (g) => `${g.token} ${g.resources[0]}`, (g) => [
     resourceLink(g.resources[0]), holderLink(g.holder), tokenLink(g.token), dateTime(g.granted_at),
-    g.ended_at ? duration(Math.max(0, Date.parse(g.ended_at) - Date.parse(g.granted_at))) : '–', ending(g),
+    duration(heldFor(g)), ending(g),
   ]);
 }

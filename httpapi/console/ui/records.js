@@ -42,7 +42,10 @@ export function statement({ job, run, label }, lease) {
 export const lifetime = ({ purpose }, { remaining_ms, restored }) => `It is forgotten in ${duration(remaining_ms)}`
   + `${restored ? ', and cannot be prolonged, because it is from before a restore' : ''}. ${purpose}`;
 
-// absence returns the parts of the sentences about a named run without a record.
-export const absence = ({ job, run }) => [
-  `The run ${run} of `, anchor(resourceLink(job)), ' has no record. It has not succeeded, or its record has expired or was revoked.',
-];
+// absence returns the parts of the sentences about a named run without a record. last is its latest grant, if any.
+export function absence({ job, run }, last) {
+  const cause = last?.state === 'restored'
+    ? `, because a restore ended the record that was left by ${origin(last)}. The next host that starts this run repeats the job.`
+    : '. It has not succeeded, or its record has expired or was revoked.';
+  return [`The run ${run} of `, anchor(resourceLink(job)), ` has no record${cause}`];
+}

@@ -14,6 +14,7 @@ export const maxRows = 100;
 export const truncation = (items) => (items.length > maxRows ? ` (first ${maxRows} shown)` : '');
 
 export function duration(ms) {
+  if (ms === undefined) return '–';
   const s = Math.round(ms / second), min = Math.floor(s / 60);
   if (ms < second) return `${ms} ms`;
   if (s < 120) return `${s} s`;
@@ -26,6 +27,12 @@ export const outcome = (name) => ({ restored: 'ended by a restore', session_ende
 // ending words the state of a grant, with who revoked it and why.
 export const ending = ({ state, restored, revoked_by, note }) =>
   outcome(state) + (restored ? ', restored' : '') + (revoked_by ? ` by ${revoked_by}` : '') + (note ? `: ${note}` : '');
+
+// heldFor returns the length of a grant in ms, until now if it is current. A restore can leave its end unknown.
+export function heldFor({ state, granted_at, ended_at }, now) {
+  const end = state === 'current' ? now : ended_at;
+  return end && Math.max(0, Date.parse(end) - Date.parse(granted_at)); // the nodes' clocks can differ
+}
 
 // vacancy words why a resource has no lease.
 export const vacancy = (reason) => ({ 'min-hold': 'in its minimum hold', lock_delay: 'in its lock delay' })[reason] ?? 'not held';

@@ -1,10 +1,11 @@
 // The recorded runs of a job. Only its records reveal a job, so the page of every resource looks for them.
 import { local, read, url } from './api.js';
 import { recordOf } from './records.js';
-import { anchor, duration, fill, fullTime, maxRows, plural, second, setParts, setText, truncation, utf8 } from './render.js';
+import { anchor, count, duration, fill, fullTime, maxRows, plural, second, setParts, setText, utf8 } from './render.js';
 import { holderLink, resourceLink, to } from './view.js';
 
 const maxName = 512; // bytes
+const latestRuns = 5;
 
 // readRuns returns a loader for a job's runs, newest first. It also counts the job's other records.
 export function readRuns(job) {
@@ -30,20 +31,26 @@ export function readRuns(job) {
   };
 }
 
-export function showRuns({ runs, others, prefix, forbidden }, section) {
-  setText(section.querySelector('h2'), runs.length ? `${plural(runs.length, 'recorded run')}${truncation(runs)}` : '');
-  fill(section.querySelector('table'), runs.slice(0, maxRows), (r) => r.resource, (r) => [
-    [r.run, resourceLink(r.resource)[1]], holderLink(r.holder), fullTime(r.granted_at), duration(r.remaining_ms),
-  ]);
-  const note = section.querySelector('.note');
+// showRuns returns a function that shows a job's latest runs, or with all, as many as a table takes.
+export const showRuns = (job, all) => ({ runs, others, prefix, forbidden }, section) => {
+  const shown = runs.slice(0, all ? maxRows : latestRuns), older = runs.length - shown.length;
+  setText(section.querySelector('h2'), runs.length ? plural(runs.length, 'recorded run') : '');
+  fill(section.querySelector('table'), shown, (r) => r.resource, (r) => {
+    const [, page] = resourceLink(r.resource);
+    return [[r.run, page], holderLink(r.holder), fullTime(r.granted_at), duration(r.remaining_ms), ['Allow a rerun…', page]];
+  });
+  const note = section.querySelector('.note'), byName = to({ tab: 'leases', prefix });
   if (forbidden) setText(note, `If this is a job, its runs are recorded under ${prefix}, which your API key may not read.`);
-  else if (others) setParts(note, 'Its workers keep ', anchor([plural(others, 'record'), to({ tab: 'leases', prefix })]), ' here.');
-  else if (runs.length) setText(note, '');
-  else {
+  else if (runs.length || others) {
+    const rest = all ? [`List all ${count(runs.length)} by name`, byName]
+      : [`Show ${plural(older, 'older run')}`, to({ tab: 'leases', resource: job, runs: 'all' })];
+    setParts(note, ...(older ? [anchor(rest), '. '] : []),
+      ...(others ? ['Its workers keep ', anchor([plural(others, 'record'), byName]), ' here.'] : []));
+  } else {
     setText(note, 'No run is recorded. Only a success of lock --once or run_once leaves a record, which lasts for 24 hours '
       + 'by default. The holders below do not show whether a job has succeeded.');
   }
-}
+};
 
 // creditRuns gives each grant the name of the run that succeeded under it, if any. That is the host's last grant before
 // its record. Both lists are newest first.

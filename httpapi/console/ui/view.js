@@ -5,7 +5,7 @@ export const view = () => Object.fromEntries(new URLSearchParams(location.hash.s
 export const to = (fields) => `#${new URLSearchParams(Object.entries(fields).filter(([, value]) => value))}`;
 
 // at returns the URL of the current view with some fields changed and its details closed. It keeps the filters.
-export const at = (change) => to({ ...view(), token: '', resource: '', session: '', after: '', ...change });
+export const at = (change) => to({ ...view(), token: '', resource: '', session: '', after: '', runs: '', ...change });
 
 // These links drop the filters, which would hide a part of what their text names.
 export const resourceLink = (resource) => [resource, to({ tab: 'leases', resource })];

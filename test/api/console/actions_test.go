@@ -1,6 +1,10 @@
 package console
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/highwater/highwater/internal/testkit/testbin"
+)
 
 // TestConsoleDescribesLeasesTruthfully runs these cases.
 
@@ -95,6 +99,28 @@ func eachDialogHasItsOwnRequest(b *browser, n *realNode) {
 		b.until(`$('#dialog').open && !$('#failure').checkVisibility()`)
 		b.click("#cancel")
 		b.see("#lease", "holder second")
+	}
+}
+
+func dialogOutlivesItsLease(b *browser, n *realNode) {
+	for _, c := range []struct{ resource, more, successor, want string }{
+		{"outlived/taken", "", "second", `second now holds outlived\/taken with token \d+`},
+		{"outlived/free", "", "", `nobody holds outlived\/free now`},
+		{"outlived/hold", hourlyHold, "", `nobody holds outlived\/hold now`},
+	} {
+		n.acquire("/"+c.resource, "first", c.more)
+		b.open(n.url("#resource=" + c.resource))
+		b.see("#lease h2", c.resource)
+		b.click("#revoke")
+		b.see("#dialog", "Revoke "+c.resource)
+		testbin.Run(b.t, nil, n.command[0], "revoke", c.resource, "--endpoints", n.url(""))
+		if c.successor != "" {
+			n.acquire("/"+c.resource, c.successor, "")
+		}
+		b.click("#confirm")
+		b.until(`/^The lease with token \d+ has already ended, and %s\.$/.test($('#failure').innerText) &&
+			$('#confirm').disabled && !$('#waiting').textContent`, c.want)
+		b.click("#cancel")
 	}
 }
 

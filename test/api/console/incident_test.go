@@ -67,13 +67,13 @@ func TestConsoleDuringIncident(t *testing.T) {
 	b.eval(`$('#reason').value = 'hung & <b>'`)
 	b.until(`$('#confirm').click(); $('#history').innerText.includes('revoked by operate:*: hung & <b>')`)
 	b.check(<-waited)
-	b.until(`!$('#confirm').disabled`)
+	b.until(`!$('#waiting').textContent`)
 	b.eval(`$('#dialog').close()`) // still open if an election hid the outcome
 	b.until(`$('#timeline .revoked').offsetLeft <= $('#timeline .current').offsetLeft`)
 
 	// A confirmation for the previous holder must not revoke its successor.
-	b.eval(`$('#dialog').showModal()`)
-	b.until(`/lease has ended/.test($('#failure').innerText) || $('#confirm').click()`)
+	b.eval(`$('#dialog').showModal(); $('#confirm').disabled = false`)
+	b.until(`/has already ended/.test($('#failure').innerText) || $('#confirm').click()`)
 	b.click("#cancel")
 	b.see("#lease", "holder standby")
 

@@ -23,7 +23,9 @@ func TestConsoleDescribesLeasesTruthfully(t *testing.T) {
 		"a token names its successor":      tokenNamesItsSuccessor,
 		"outer spaces are shown":           outerSpacesAreShown,
 		"inner spaces are kept":            innerSpacesAreKept,
-		"reservations are explained":       reservationsAreExplained,
+		"no reservation is guessed":        noReservationIsGuessed,
+		"a dialog outlives its lease":      dialogOutlivesItsLease,
+		"a phone shows whole holders":      phoneShowsWholeHolders,
 		"a revocation names the hold":      revocationNamesTheMinimumHold,
 		"a hold alone is asked about":      holdAloneIsAskedAbout,
 		"each dialog has its own request":  eachDialogHasItsOwnRequest,
@@ -98,7 +100,7 @@ func lockDelayIsShown(b *browser, n *realNode) {
 func revocationNamesAllThatEnd(b *browser, n *realNode) {
 	n.acquire("", "mover", `,"resources":["accounts/a","accounts/b","accounts/c "]`)
 	b.open(n.url("#resource=accounts/b"))
-	b.see("#lease", "on all resources that it covers: highwater revoke")
+	b.see("#lease", "accounts/b state held holder mover")
 	b.click("#revoke")
 	b.see("#dialog", "Revoke 3 resources?")
 	b.see("#dialog", "accounts/a accounts/b accounts/c␣")
@@ -109,9 +111,9 @@ func revocationNamesAllThatEnd(b *browser, n *realNode) {
 	b.see("#lease", "not held")
 
 	n.acquire("", "mover", `,"resources":["accounts/a","accounts/b"]`)
-	b.see("#lease", "holder mover")
-	if got, want := runShownCommand(b, n), "2 resources: accounts/a, accounts/b"; !strings.Contains(got, want) {
-		b.t.Errorf("highwater revoke printed %q, want %q", got, want)
+	printed := testbin.Run(b.t, nil, n.command[0], "revoke", "accounts/b", "--endpoints", n.url(""))
+	if want := "2 resources: accounts/a, accounts/b"; !strings.Contains(printed, want) {
+		b.t.Errorf("highwater revoke printed %q, want %q", printed, want)
 	}
 }
 
@@ -212,20 +214,16 @@ func innerSpacesAreKept(b *browser, n *realNode) {
 	b.until(`$('#notice').innerText.includes('two  spaces')`)
 }
 
-func reservationsAreExplained(b *browser, n *realNode) {
+func noReservationIsGuessed(b *browser, n *realNode) {
 	n.acquire("/-it's%20$queued", "web", `,"min_hold_ms":3600000`)
 	b.open(n.url("#resource=-it's%20$queued"))
-	b.see("#lease", "it may be a reservation")
-	b.checkAccessible("reservation")
-	checkDarkPhone(b)
-	runShownCommand(b, n)
-	b.see("#lease", "not held")
-	b.miss("#lease", "reserv")
-
-	body := `{"holder":"cron","ttl_ms":1000,"min_hold_ms":3600000}`
-	b.check(postUntilAccepted(b.t.Context(), n.url("v1/leases/hourly"), "", "hourly", body))
-	b.open(n.url("#resource=hourly"))
+	b.see("#lease", "holder web")
+	b.miss("#lease", "reserv") // a lease that has not been renewed yet looks the same
+	b.miss("#lease", "highwater revoke")
+	b.release("-it%27s%20$queued")
 	b.see("#lease", "in its minimum hold")
+	b.checkAccessible("minimum hold")
+	checkDarkPhone(b)
 	runShownCommand(b, n)
 	b.see("#lease", "not held")
 
@@ -236,8 +234,23 @@ func reservationsAreExplained(b *browser, n *realNode) {
 	b.checkAccessible("reserved for a waiter")
 }
 
-// runShownCommand runs the command on a resource's page in a shell, and returns its output.
-func runShownCommand(b *browser, n *realNode) string {
+func phoneShowsWholeHolders(b *browser, n *realNode) {
+	b.open(n.url("#resource=backups"))
+	for _, holder := range []string{"backup@host-a", "backup@host-b", "backup@" + strings.Repeat("long.", 20) + "host-c"} {
+		n.acquire("/backups", holder, "")
+		b.see("#lease", holder)
+		b.release("backups")
+	}
+	b.see("#timeline", "host-c")
+	for _, width := range []int{360, 1200} {
+		b.call("Emulation.setDeviceMetricsOverride", `{"width":%d,"height":800,"deviceScaleFactor":1,"mobile":false}`, width)
+		b.until(`innerWidth === %d && $('html').scrollWidth <= innerWidth &&
+			[...$('#timeline').querySelectorAll('span')].every((label) => label.scrollWidth <= label.clientWidth)`, width)
+	}
+}
+
+// runShownCommand runs the command on a resource's page in a shell.
+func runShownCommand(b *browser, n *realNode) {
 	b.t.Helper()
 	line := b.eval(`$('#lease code').textContent`).(string)
 	cmd := exec.CommandContext(b.t.Context(), "/bin/sh", "-c", line)
@@ -246,5 +259,4 @@ func runShownCommand(b *browser, n *realNode) string {
 	if err != nil {
 		b.t.Fatalf("%s: %v: %s", line, err, out)
 	}
-	return string(out)
 }

@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
@@ -44,7 +43,7 @@ func TestConsoleAnswersAnOperator(t *testing.T) {
 				{"a writer describes its record", writerDescribesItsRecord, false},
 				{"a revocation names the lock delay", revocationNamesTheLockDelay, false},
 				{"an idle pool has past holders", idlePoolHasPastHolders, false},
-				{"a renewed lease is no reservation", renewedLeaseIsNoReservation, false},
+				{"a resource comes before its runs", resourceComesBeforeItsRuns, false},
 				{"a prefix is no resource", prefixIsNoResource, false},
 				{"commands keep invisible characters", commandsKeepInvisibleCharacters, false},
 				{"restored leases are explained", restoredLeasesAreExplained, true},
@@ -157,17 +156,6 @@ func idlePoolHasPastHolders(o *operator) {
 	o.miss("#slots", "slots")
 }
 
-func renewedLeaseIsNoReservation(o *operator) {
-	o.sh("highwater acquire reserved --ttl 1h")
-	o.visitResource("reserved")
-	o.see("#lease", "it may be a reservation")
-	job := testkit.Start(o.t, o.command("exec highwater lock running --ttl 8s --holder worker -- sleep 600"))
-	o.visitResource("running")
-	o.until(`const text = $('#lease').innerText; text.includes('worker') && !/reservation|revoke/.test(text)`)
-	job.Signal(o.t, syscall.SIGTERM)
-	job.Wait(o.t)
-}
-
 func prefixIsNoResource(o *operator) {
 	o.sh("highwater acquire invoices/1 --ttl 1h")
 	o.visit("tab=leases")
@@ -187,7 +175,7 @@ func prefixIsNoResource(o *operator) {
 
 func commandsKeepInvisibleCharacters(o *operator) {
 	const name = "bidi/a\u202eb\u00a0c"
-	o.sh("highwater acquire '" + name + "' --ttl 1h")
+	o.sh("highwater acquire '" + name + "' --ttl 1s --min-hold 1h")
 	o.visitResource(name)
 	o.see("#lease code", "bidi/a")
 	printed := o.sh(o.eval(`$('#lease code').innerText`).(string))

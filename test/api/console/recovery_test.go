@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
@@ -34,10 +35,11 @@ func TestConsoleExplainsARestore(t *testing.T) {
 	t.Parallel()
 	b := newBrowser(t)
 	n := startNodes(t, []string{testbin.Current(t)})[0]
-	run := func(args ...string) {
-		testkit.Run(t, exec.Command(n.command[0], append(args, "--endpoints", n.url(""))...))
+	run := func(args ...string) string {
+		return testkit.Run(t, exec.Command(n.command[0], append(args, "--endpoints", n.url(""))...))
 	}
 	n.acquire("/job", "worker", "")
+	n.acquire("/job/.done/today", "worker", "")
 	for i := range 60 {
 		b.check(postUntilAccepted(t.Context(), n.url(fmt.Sprint("v1/sequences/automatic/", i)), "", fmt.Sprint(i), "{}"))
 	}
@@ -50,9 +52,22 @@ func TestConsoleExplainsARestore(t *testing.T) {
 
 	b.open(n.url("#resource=job"))
 	b.see("#history", "ended by a restore")
-	b.until(`$('#timeline a').title.endsWith('ended by a restore')`)
+	b.until(`$('#timeline a').title === 'worker: token 1, ended by a restore'`)
+	b.see("#history [data-label='Held for']", "–")
 	b.click("#history tbody tr:last-child [data-label=Token] a")
 	b.see("#grant", "state ended by a restore")
+	b.miss("#grant", "ended at")
+	if got := run("token", "1"); !strings.Contains(got, ", ended by a restore") {
+		t.Errorf("highwater token printed %q, want an end without a time", got)
+	}
+	if got := run("token", "1", "--json"); strings.Contains(got, "ended_at") {
+		t.Errorf("highwater token --json printed %q, want no ended_at", got)
+	}
+	b.open(n.url("#resource=job/.done/today"))
+	b.see("#lease", "has no record, because a restore ended the record that was left by worker")
+	b.click("[data-tab=events]")
+	b.see("#events", "A restore or a recovery has discarded all events")
+	b.checkAccessible("events after a restore")
 
 	b.click("[data-tab=overview]")
 	b.click("#frozen a")
@@ -76,13 +91,12 @@ func restoredLeasesAreExplained(o *operator) {
 		highwater acquire new --ttl 1h --wait 1m`)
 	o.visit("tab=overview")
 	o.see(".tiles", "Leases 4")
-	o.see("#restored", "3 leases from before a restore cannot be renewed")
+	o.see("#restored", "2 leases from before a restore cannot be renewed")
 	o.checkAccessible("overview after a restore")
 	o.click("#restored a")
 	o.see("#leases", "their holders may still be working")
 	o.see("#leases [data-id='old/held']", "restored: cannot be renewed")
-	o.see("#leases", "finished run today of old/job (restored")
-	o.until(`$('#leases tbody').rows.length === 3`)
+	o.until(`$('#leases tbody').rows.length === 2`)
 	o.checkAccessible("restored leases")
 
 	o.click("#leases [data-id='old/held'] [data-label=Token] a")
@@ -91,7 +105,6 @@ func restoredLeasesAreExplained(o *operator) {
 	o.click("#successors th a")
 	o.see("#summary", "the resource is taken for 11 h")
 	o.see("#lease", "Its holder may still be working")
-	o.miss("#lease", "reservation")
 	o.checkAccessible("restored lease")
 	o.click("#revoke")
 	for _, text := range []string{"may still be working", "can run twice", "its lock delay cannot be revoked"} {

@@ -27,7 +27,7 @@ func jobListsItsRuns(o *operator) {
 	o.check(os.WriteFile(finish, nil, 0o600))
 	runner.Wait(o.t)
 	skipper.Wait(o.t)
-	o.see("#runs", "1 recorded run Run Succeeded on At Forgotten in 2027-01-08 host-a 20")
+	o.see("#runs", "1 recorded run Run Succeeded on At Forgotten in Rerun 2027-01-08 host-a 20")
 	o.miss("#runs", "No run is recorded")
 	o.until(`$('#runs').offsetTop < $('#history').offsetTop`)
 	o.until(`[...$('#history tbody').rows].map(({cells}) => cells[0].innerText + ': ' + cells[5].innerText).join() === %q`,
@@ -37,6 +37,29 @@ func jobListsItsRuns(o *operator) {
 	o.see("#runs tbody tr", "2027-01-07 host-b") // the newest, whatever its name
 	o.checkAccessible("job")
 	checkDarkPhone(o.browser)
+}
+
+func resourceComesBeforeItsRuns(o *operator) {
+	o.sh("highwater acquire hourly --ttl 1h --holder worker")
+	o.visitResource("hourly")
+	o.see("#runs", "No run is recorded")
+	o.see("#lease", "hourly state held holder worker")
+	o.until(`$('#lease').offsetTop < $('#runs').offsetTop`)
+
+	o.sh("for run in $(seq 40); do highwater acquire hourly/.done/$run --ttl 1h; done")
+	o.see("#runs", "40 recorded runs")
+	o.until(`[...$('#runs tbody').rows].map(({cells}) => cells[0].innerText).join() === '40,39,38,37,36'`)
+	o.see("#runs .note", "Show 35 older runs")
+	o.click("#runs .note a")
+	o.until(`$('#runs tbody').rows.length === 40`)
+	o.click("#revoke")
+	o.click("#confirm")
+	o.see("#notice", "Revoked")
+	o.until(`const r = $('#notice').getBoundingClientRect();
+		scrollY > 500 && $('#notice').contains(document.elementFromPoint(r.x + 20, r.y + r.height / 2))`)
+	o.click("#runs tbody tr:last-child [data-label=Rerun] a")
+	o.see("#lease", "The run 1 of hourly succeeded")
+	o.see("#revoke", "Allow a rerun")
 }
 
 func recordAllowsARerun(o *operator) {
@@ -54,7 +77,6 @@ func recordAllowsARerun(o *operator) {
 	o.click("#runs th a")
 	o.see("#lease", "The run 2027-01-08 of cron/report succeeded on host-a at 20")
 	o.see("#lease", "It is forgotten in 2")
-	o.miss("main", "reservation")
 	o.miss("main", "highwater revoke")
 	o.see("#revoke", "Allow a rerun")
 	o.checkAccessible("record")
