@@ -5,13 +5,29 @@ import assert from "node:assert/strict";
 import { env, versions } from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, LeaseHeld, present, StaleToken } from "highwater";
+import { fenced } from "highwater/drizzle";
+import { TestClient } from "highwater/testing";
 import postgres from "postgres";
+
+async function withDrizzleOnBun() {
+  const db = (await import("drizzle-orm/bun-sql")).drizzle(env.POSTGRES_URL), { bun } = versions;
+  const [old, lease] = [new TestClient().takeOver("invoices/drizzle"), new TestClient().takeOver("invoices/drizzle")];
+  const pay = (tx) => tx.execute("INSERT INTO payments VALUES ('drizzle', 1)");
+  await fenced(db, lease, pay);
+  await assert.rejects(fenced(db, old, pay), StaleToken);
+  await assert.rejects(fenced(db, lease, (tx) => pay(tx).catch(() => {})), /rolled back/);
+  versions.bun = "1.4.3";
+  await assert.rejects(fenced(db, lease, assert.fail), /Bun 1\.4\.4 or later/);
+  versions.bun = bun;
+  await db.$client.end();
+}
 
 async function onBun() {
   const recipe = await (await import("./recipes.js")).load("bun"), { bun } = versions;
   versions.bun = "1.4.3";
   await assert.rejects(recipe(env.POSTGRES_URL, 2), /requires Bun 1\.4\.4/);
   versions.bun = bun;
+  await withDrizzleOnBun();
   return recipe(env.POSTGRES_URL, 2);
 }
 
