@@ -35,6 +35,14 @@ def script(source):
 
 
 class Blocking(unittest.TestCase):
+    def test_with_timeout_changes_only_the_timeout_of_a_new_client(self):
+        with highwater.Client(timeout=60) as first:
+            second = first.with_timeout(timedelta(minutes=2))
+            self.assertEqual((first.timeout, second.timeout), (60, 120))
+            self.assertIsNone(second.get("timeouts"))
+            self.assertRaisesRegex(highwater.BadRequest, "timeout must be", first.with_timeout, 0)
+        self.assertRaises(highwater.ClientClosed, second.get, "timeouts")
+
     def test_an_exception_releases_the_lease(self):
         with self.assertRaises(KeyError), client.hold("exception", ttl=HOUR):
             raise KeyError

@@ -1,6 +1,7 @@
 """The blocking and asyncio interfaces."""
 
 import asyncio
+import copy
 import os
 import sys
 import weakref
@@ -61,6 +62,17 @@ class _BaseClient:
         self._listener = events.checked(listener)
         self._runtimes = _Runtimes()
         self._cluster_id: Hashable = frozenset(self._endpoints)
+
+    @property
+    def timeout(self) -> float:
+        """The limit for each request with its retries, in seconds."""
+        return self._timeout
+
+    def with_timeout(self, timeout: Duration) -> Self:
+        """Return a client with another timeout. The two share their connections, so closing either closes both."""
+        client = copy.copy(self)
+        client._timeout = _arguments.seconds("timeout", timeout, 0.1)
+        return client
 
     def _connect(self, events: Events) -> Sender:
         return Cluster([Pool(base, self._key, self._tls) for base in self._endpoints], events)

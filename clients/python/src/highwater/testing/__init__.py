@@ -5,7 +5,7 @@
         rival = client.take_over("invoices/B-1042")   # lease is now lost
 """
 
-from typing import Any, NoReturn
+from typing import Any, NoReturn, Self
 
 from .. import _arguments, _client
 from .._errors import LeaseLost
@@ -28,6 +28,10 @@ class _InMemory(_client._BaseClient):
 
     def __reduce__(self) -> NoReturn:
         raise TypeError("a testing client cannot be copied or pickled, because its cluster is in this object")
+
+    def with_timeout(self, timeout: _arguments.Duration) -> Self:
+        """Return this client, which ignores a timeout."""
+        return self
 
     def _connect(self, events: events.Events) -> MemoryCluster:
         return self._cluster
