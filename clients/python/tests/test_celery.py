@@ -97,6 +97,20 @@ class Tasks(unittest.TestCase):
         with start_worker(self.app, perform_ping_check=False, shutdown_timeout=180):
             self.assertEqual(flow.delay().get(timeout=180, interval=0.01), 4)
 
+    def test_a_repeat_has_the_arguments_that_were_sent(self):
+        def drain(task, ids):
+            found.append([ids.pop() for _ in range(len(ids))])
+            if len(found) == 1:
+                task.client.revoke(task.lease.resource)
+
+        found, task = [], self.task(drain)
+        with (
+            mock.patch("highwater.celery._job.delay", return_value=None),
+            start_worker(self.app, perform_ping_check=False, shutdown_timeout=180),
+        ):
+            task.delay([1, 2, 3]).get(timeout=180, interval=0.01)
+        self.assertEqual(found, [[3, 2, 1]] * 2)
+
     def test_each_record_describes_itself(self):
         task = self.task(lambda task, ids: None)
         task.coalesce = True

@@ -1,5 +1,6 @@
 """The Celery application of the manual, as a worker or a trigger. test/clients/scenarios/jobsite_test.go judges it."""
 
+import asyncio
 import os
 import sys
 from datetime import timedelta
@@ -16,9 +17,15 @@ from pages import run_blocks
 OUTCOMES = {"SUCCESS": "succeeded", "FAILURE": "failed", "IGNORED": "postponed"}
 
 app = Celery(broker=os.environ["BROKER"], task_default_queue=os.environ.get("QUEUE", "celery"))
+if os.environ.get("PICKLE"):
+    app.conf.accept_content = ["json", "pickle"]
+other_queue = f"exports-{app.conf.task_default_queue}"
 if os.environ.get("QUORUM"):  # with RabbitMQ 4's default limit, and native delayed delivery
-    name, arguments = app.conf.task_default_queue, {"x-queue-type": "quorum", "x-delivery-limit": 20}
-    app.conf.task_queues = [Queue(name, Exchange(name, "topic"), name, queue_arguments=arguments)]
+    arguments = {"x-queue-type": "quorum", "x-delivery-limit": 20}
+    app.conf.task_queues = [
+        Queue(name, Exchange(name, "topic"), name, queue_arguments=arguments)
+        for name in (app.conf.task_default_queue, other_queue)
+    ]
 
 
 def report(event, **fields):
@@ -37,6 +44,8 @@ def work(lease, *_):
             raise highwater.LeaseHeld("the job needs another resource, which is held")
         case b"retry":
             raise current_task.retry(countdown=1)
+        case b"exit":
+            sys.exit(2)
         case b"misuse":
             import psycopg
 
@@ -44,6 +53,13 @@ def work(lease, *_):
                 connection.execute("CREATE TEMPORARY TABLE credits (id int)")
                 connection.commit()
                 connection.execute("INSERT INTO credits VALUES (1)")
+
+
+def seal(lease):
+    import psycopg
+
+    with psycopg.connect(os.environ["POSTGRES_URL"]) as connection, highwater.dbapi.fenced(connection, lease):
+        pass
 
 
 def leased(name, **options):
@@ -59,6 +75,23 @@ limited = leased("limited", resource="limited", max_crashes=2, hold_options={"ma
 fragile = leased("fragile", resource="fragile", max_crashes=2, autoretry_for=[Exception], max_retries=0)
 patient = leased("patient", resource="exports/1", hold_options={"wait": 3600})
 keyed = leased("keyed", resource=lambda key: f"exports/{key['id']}", coalesce=True)
+sealed = leased("sealed", resource="invoices/1", hold_options={"seal": seal})
+missealed = leased("missealed", resource="invoices/1", hold_options={"seal": lambda _: asyncio.sleep(0)})
+timed = leased("timed", resource="timed", max_crashes=2, time_limit=8, acks_on_failure_or_timeout=False)
+
+
+@app.task(name="draining", base=LeasedTask, bind=True, resource="exports/1")
+def draining(self, payload):
+    while payload["items"]:
+        report("item", job=payload["items"].pop())
+    work(self.lease)
+
+
+@app.task(name="errback", base=LeasedTask, resource="exports/1")
+def errback(request, error, traceback, note):
+    """Celery calls an errback of this form directly."""
+    job = f"{request.id} {request.args} {type(error).__name__} {note}"
+    report("run", job=job, resource=errback.lease.resource, token=errback.lease.token)
 
 
 @app.task(name="plain")
@@ -88,6 +121,16 @@ def trigger():
         "soft-limit": lambda: recipe["export"].apply_async([1], soft_time_limit=8),
         "chunk": lambda: recipe["export"].chunks([[0], [1], [2], [3]], 4).delay().results[0],
         "signature": lambda: recipe["export"].s(1).delay(),
+        "draining": lambda: draining.delay({"items": [1, 2, 3]}),
+        "draining-chunk": lambda: draining.chunks([[{"items": [1, 2, 3]}]], 1).delay().results[0],
+        "sealed": sealed.delay,
+        "missealed": missealed.delay,
+        "timed": timed.delay,
+        "pickled": lambda: keyed.apply_async([{"id": 1, "tags": {"a set"}}], serializer="pickle"),
+        "routed": lambda: recipe["export"].apply_async([1], queue=other_queue),
+        "routed-step": lambda: (plain.si() | recipe["export"].si(1).set(queue=other_queue)).delay(),
+        "errback": lambda: recipe["export"].apply_async([2], link_error=errback.s("note")),
+        "errback-at-a-limit": lambda: recipe["export"].apply_async([1], time_limit=8, link_error=errback.s("note")),
         "begin": block.__enter__,
         "commit": lambda: block.__exit__(None, None, None),
         "rollback": lambda: block.__exit__(OSError, OSError(), None),
@@ -102,6 +145,8 @@ def worker():
         report(OUTCOMES.get(state, "returned"), job=task_id)
 
     flags = os.environ.get("WORKER_FLAGS", "").split()
+    if os.environ.get("PICKLE") and os.getuid() == 0:  # Celery accepts no pickles as root
+        flags += ["--uid", "nobody"]
     app.worker_main(["--quiet", "worker", "--concurrency", "2", "--hostname", f"{os.getpid()}@test", *flags])
 
 

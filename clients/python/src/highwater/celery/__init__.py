@@ -12,12 +12,12 @@ import sys
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from celery import Signature, Task, current_task, uuid
+from celery import Signature, Task, current_task, signals, uuid
 
 from .._client import Client
 from .._errors import BadRequest
 from .._holding.lease import Lease
-from . import _calls
+from . import _calls, _errbacks, _message
 from ._job import Job
 from ._runs import Run, check_options, current_lease, run_item
 
@@ -86,14 +86,20 @@ class LeasedTask(Task):
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         """Run the task under its lease. A direct or eager call has no queue to go back to, so it raises any error."""
+        request = self.request
+        # A recursive call sees the worker's request too.
+        is_delivery = not (request.called_directly or request.is_eager or hasattr(request, "highwater_job"))
+        if is_delivery:
+            args = _errbacks.arguments(self, args)
         call = _calls.signature_of(self.run).bind(*args, **kwargs)
         call.apply_defaults()
         resource = _calls.resource(self, call)
-        request, work = self.request, functools.partial(super().__call__, *args, **kwargs)
-        # A recursive call sees the worker's request too.
-        if not (request.called_directly or request.is_eager or hasattr(request, "highwater_job")):
+        work = functools.partial(super().__call__, *args, **kwargs)
+        if is_delivery:
             request.highwater_job = job = Job(self, resource)
             return job.deliver(call, work)
+        if errback := _errbacks.of_call(self, args, kwargs):
+            return errback.run(self, resource, work)
         if _is_item_of_a_chunk():
             return run_item(self, resource, work)
         with Run(self, resource).hold():
@@ -104,6 +110,14 @@ class LeasedTask(Task):
         if job := getattr(self.request, "highwater_job", None):
             job.record_delivery()
         super().on_success(retval, task_id, args, kwargs)
+
+
+def _keep_message(request: Any, **_: Any) -> None:
+    if isinstance(request.task, LeasedTask):
+        _message.keep(request)
+
+
+signals.task_received.connect(_keep_message)
 
 
 def _only_under_a_lease(task: LeasedTask, run: Callable[..., Any]) -> Callable[..., Any]:
