@@ -52,6 +52,17 @@ class ReportingWorker extends Worker {
 const recipe = (pattern) => pattern.exec(readFileSync(env.RECIPES, "utf8"))[1];
 const evaluate = (code, names) => new Function(...Object.keys(names), code)(...Object.values(names));
 
+async function seal(lease) {
+  const db = new (await import("pg")).Client(env.POSTGRES_URL);
+  await db.connect();
+  await fenced(db, lease, () => {}).finally(() => db.end());
+}
+
+async function drain({ data }, lease) {
+  while (data.items.length) await report("item", { job: data.items.pop() });
+  await save(data, lease);
+}
+
 function worker() {
   const client = new Client(), names = { leasedWorker, Worker: ReportingWorker, connection, client, nameSegment, save };
   const start = () => evaluate(`return ${recipe(/```js\n(leasedWorker.*?)```/s)}`, names);
@@ -63,6 +74,9 @@ function worker() {
     other("limited", { lease: { maxHoldMs: 2000 } }),
     other("fragile", { maxStalledCount: 1, stalledInterval: 1000, lockDuration: 3_600_000 }),
     other("patient", { resource: () => "exports/1", lease: { waitMs: 3_600_000 }, concurrency: 2 }),
+    other("sealed", { resource: () => "invoices/1", lease: { seal } }),
+    other("missealed", { lease: { seal() {} } }),
+    leasedWorker(ReportingWorker, "draining", drain, { connection, client, resource: () => "exports/1", stalledInterval: 1000 }),
   ];
   process.on("SIGTERM", () => Promise.all(workers.map((each) => each.close())));
 }
@@ -86,7 +100,8 @@ async function nestWorker() {
 }
 
 async function trigger() {
-  const [exports, limited, fragile, patient] = ["exports", "limited", "fragile", "patient"].map((name) => new Queue(name, { connection }));
+  const [exports, limited, fragile, patient, sealed, missealed, draining] =
+    ["exports", "limited", "fragile", "patient", "sealed", "missealed", "draining"].map((name) => new Queue(name, { connection }));
   const yearly = { pattern: "0 0 1 1 *", immediately: true };
   const kinds = {
     export: (data) => exports.add("job", data),
@@ -97,6 +112,10 @@ async function trigger() {
     limited: (data) => limited.add("job", data, { attempts: 2 }),
     fragile: (data) => fragile.add("job", data),
     patient: (data) => patient.add("job", data),
+    sealed: (data) => sealed.add("job", data),
+    missealed: (data) => missealed.add("job", data),
+    draining: (data) => draining.add("job", { ...data, items: [1, 2, 3] }),
+    "retry-fragile": () => fragile.retryJobs(),
     "each-second": (data) => exports.upsertJobScheduler(data.job, { every: 1000 }, { data }),
     "rare-tick": (data) => exports.upsertJobScheduler(data.job, yearly, { data }),
     "fragile-tick": (data) => fragile.upsertJobScheduler(data.job, yearly, { data }),

@@ -44,21 +44,42 @@ test("a parent waits for children that need its resource", async (t) => {
   assert.deepEqual(await promise, [1, 2]);
 });
 
-test("a job that ends promotes the oldest one that was delayed behind it", async (t) => {
-  const gate = Promise.withResolvers(), done = Promise.withResolvers(), order = [];
+/** Adds a job that runs until the others are delayed behind it and `meanwhile` has ended. Returns the order of `count` runs. */
+async function burst(t, jobs, count, meanwhile = () => {}) {
+  const [started, delayed, gate, done] = Array.from({ length: 4 }, () => Promise.withResolvers()), order = [];
   const { moveToDelayed } = Job.prototype;
-  const moves = t.mock.method(Job.prototype, "moveToDelayed", async function (due, token) {
+  let moves = 0;
+  t.mock.method(Job.prototype, "moveToDelayed", async function (due, token) {
     await moveToDelayed.call(this, due + 3_600_000, token); // so only a promotion brings it back
-    if (moves.mock.callCount() === 3) gate.resolve();
+    if (++moves === jobs.length) delayed.resolve();
   });
   t.mock.timers.enable({ apis: ["Date"], now: Date.now() }); // however slow the test, no job becomes due
-  const { queue } = start(t, "burst", async (job) => {
+  const { queue } = start(t, t.name, async (job) => {
+    started.resolve();
     await gate.promise;
-    if (order.push(job.name) === 4) done.resolve();
+    if (job.name !== "first" && order.push(job.name) === count) done.resolve();
   });
-  await queue.addBulk([..."abcd"].map((name) => ({ name, data: {} })));
+  await queue.add("first", {});
+  await started.promise;
+  const added = await queue.addBulk(jobs.map(([name, opts], i) => ({ name, data: {}, opts: { timestamp: Date.now() + i, ...opts } })));
+  await delayed.promise;
+  await meanwhile(...added);
+  gate.resolve();
   await done.promise;
-  assert.deepEqual(order, [..."abcd"]);
+  return order.join("");
+}
+
+test("a job that ends promotes the oldest one that was delayed behind it", async (t) => {
+  assert.equal(await burst(t, [["a"], ["b"], ["c"]], 3), "abc");
+});
+
+test("promotion follows priority", async (t) => {
+  assert.equal(await burst(t, [["a", { priority: 5 }], ["b", { priority: 5 }], ["c", { priority: 1 }], ["d"]], 4), "dcab");
+});
+
+test("promotion spares a job whose delay the application has changed, and passes a removed job", async (t) => {
+  const change = (a, b) => Promise.all([a.changeDelay(86_400_000), b.remove()]);
+  assert.equal(await burst(t, [["a"], ["b"], ["c"], ["d"]], 2, change), "cd");
 });
 
 test("a tick is skipped only for a later one that will do the same", async () => {
