@@ -27,6 +27,42 @@ func jobKillsItsWorker(s *site) {
 	s.ran(job, 2)
 }
 
+// jobCrashes has a job with a max_crashes of 2, whose process ends with SystemExit after the response.
+func jobCrashes(s *site, kind, response string) {
+	s.startWorker()
+	job := s.trigger(kind)
+	for range 2 {
+		s.awaitRun(job).respond <- response
+	}
+	testkit.Until(s.t, "the job to fail or to run again", func() bool { return s.count("failed", job) > 0 || len(s.runs) > 0 })
+	s.ran(job, 2)
+}
+
+func pickledJob(s *site) {
+	s.env = append(s.env, "PICKLE=true")
+	jobMeetsAHolder(s, "pickled")
+}
+
+func errbackMeetsAHolder(s *site) {
+	s.cluster.take("exports/1", time.Hour)
+	s.startWorker()
+	job := s.trigger("errback")
+	s.awaitRun(job).respond <- "fail"
+	s.await("postponed", "", 2)
+	s.cluster.revoke("exports/1")
+	s.awaitRun(job + " [2] LeaseHeld note").respond <- "ok"
+	s.await("succeeded", "", 1)
+}
+
+// errbackAtAHardTimeLimit has Celery call the errback in the worker's main process, while the job holds their resource.
+func errbackAtAHardTimeLimit(s *site) {
+	s.startWorker()
+	job := s.trigger("errback-at-a-limit")
+	s.awaitRun(job)
+	s.awaitRun(job + " [1] TimeLimitExceeded note").respond <- "ok"
+	s.await("succeeded", "", 1)
+}
+
 func djangoTransaction(s *site, kind string) {
 	s.startWorker()
 	s.trigger("begin")

@@ -23,16 +23,36 @@ func jobMisusesATransaction(s *site) {
 	jobFailsOnce(s, "misuse", "POSTGRES_URL="+url)
 }
 
-func jobLosesEveryLease(s *site, kind string) {
+func jobLosesEveryLease(s *site, kind string) (job string) {
 	s.startWorker()
-	job := s.trigger(kind)
+	job = s.trigger(kind)
 	for range 2 {
-		running := s.awaitRun(job)
-		s.cluster.revoke(running.resource)
-		running.respond <- "hang"
+		s.revokeRun(job)
 	}
 	s.await("failed", job, 1)
 	s.ran(job, 2)
+	return job
+}
+
+// operatorRetriesATick also checks that the limit still holds after the retry.
+func operatorRetriesATick(s *site) {
+	tick := jobLosesEveryLease(s, "fragile-tick")
+	s.trigger("retry-fragile")
+	s.revokeRun(tick)
+	s.await("failed", tick, 2)
+	s.ran(tick, 3)
+}
+
+// jobChangesItsArguments has a job that reports each of three items as it removes the item from its payload.
+func jobChangesItsArguments(s *site, kind string) {
+	s.startWorker()
+	job := s.trigger(kind)
+	run := map[string]string{"draining": job, "draining-chunk": "item"}[kind]
+	s.revokeRun(run)
+	s.complete(job)
+	if items := s.count("item", ""); items != 6 {
+		s.t.Errorf("two runs of a job with 3 items found %d items, want 6", items)
+	}
 }
 
 func jobBlocksTheEventLoop(s *site) {

@@ -35,9 +35,9 @@ type jobSystem interface {
 //
 // The event "run" is the job's work, and blocks until the test responds. After "ok", the job returns. After "hang", it
 // waits for the loss of its lease, and then fails with an error of its own. A queue's job also knows "fail", which raises
-// LeaseHeld, and "misuse", which ends or aborts a fenced transaction from inside. Celery's knows "retry", and BullMQ's
-// "block", which blocks the event loop for 16 s. The other events are the outcomes of a delivery: "succeeded", "failed",
-// and "postponed", which leaves the job to a later delivery or to another host.
+// LeaseHeld, and "misuse", which ends or aborts a fenced transaction from inside. Celery's knows "retry" and "exit", and
+// BullMQ's "block", which blocks the event loop for 16 s. The other events are the outcomes of a delivery: "succeeded",
+// "failed", and "postponed", which leaves the job to a later delivery or to another host.
 type site struct {
 	jobSystem
 	t       *testing.T
@@ -113,6 +113,14 @@ func (s *site) awaitRun(job string) jobRun {
 		s.t.Fatalf("job %s is lost: it has not run", job)
 		return jobRun{}
 	}
+}
+
+// revokeRun makes the job's next run lose its lease.
+func (s *site) revokeRun(job string) {
+	s.t.Helper()
+	running := s.awaitRun(job)
+	s.cluster.revoke(running.resource)
+	running.respond <- "hang"
 }
 
 // checkLease fails unless the run has the resource's lease, and so has the resource to itself.

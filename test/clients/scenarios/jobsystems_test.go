@@ -86,6 +86,9 @@ func (c *crontab) abandon() {}
 //	patient        a job that waits for exports/1 in the cluster's queue
 //	limited        a job that has a max_hold of 2 s, and two tries
 //	fragile        a job that has one attempt, and is given up at the second loss of its lease
+//	draining       a job on exports/1 that empties its payload
+//	sealed         a job on invoices/1, with a seal at POSTGRES_URL
+//	missealed      a job whose seal is a BadRequest
 //
 // Celery's also reads begin, commit and rollback, for a transaction of Django. Each program has further kinds for the
 // features of its own queue.

@@ -35,6 +35,11 @@ var anyQueue = jobScenarios{
 	"a backlog in an outage":            backlogInAnOutage,
 	"a resource from a payload":         func(s *site) { jobMeetsAHolder(s, "payload") },
 	"jobs that wait":                    jobsWaitInOrder,
+
+	"a job that changes its arguments":  func(s *site) { jobChangesItsArguments(s, "draining") },
+	"a seal while the database is down": sealWhileTheDatabaseIsDown,
+	"a seal during the guard's alarm":   sealDuringAnAlarm,
+	"an invalid seal":                   invalidSeal,
 }
 
 var anyCelery = jobScenarios{
@@ -44,6 +49,12 @@ var anyCelery = jobScenarios{
 	"a signature in a transaction": func(s *site) { djangoTransaction(s, "signature") },
 	"hidden arguments":             hiddenArguments,
 	"a chunk":                      chunkMeetsAHolder,
+
+	"a job that exits":                    func(s *site) { jobCrashes(s, "limited", "exit") },
+	"a job that is requeued at its limit": func(s *site) { jobCrashes(s, "timed", "hang") },
+	"a pickled job":                       pickledJob,
+	"an errback":                          errbackMeetsAHolder,
+	"an errback at a hard time limit":     errbackAtAHardTimeLimit,
 }
 
 // celeryOnRedis needs Redis's visibility timeout, or does not depend on the broker.
@@ -55,11 +66,12 @@ var celeryOnRedis = jobScenarios{
 	"a soft time limit in an outage":      func(s *site) { timeLimitInAnOutage(s, "soft-limit") },
 	"a worker's time limit in an outage":  func(s *site) { timeLimitInAnOutage(s, "export", "WORKER_FLAGS=--time-limit 8") },
 	"a task without a lease in an outage": plainTaskInAnOutage,
+	"an item that changes its arguments":  func(s *site) { jobChangesItsArguments(s, "draining-chunk") },
 }
 
 var anyBullMQ = jobScenarios{
 	"a job that blocks the event loop":   jobBlocksTheEventLoop,
-	"a tick that always loses its lease": func(s *site) { jobLosesEveryLease(s, "fragile-tick") },
+	"a tick that always loses its lease": operatorRetriesATick,
 	"a rare tick":                        func(s *site) { jobMeetsAHolder(s, "rare-tick") },
 	"ticks that outpace their job":       ticksOutpaceTheirJob,
 }

@@ -24,6 +24,9 @@ func TestCeleryOnRabbitMQLosesNoJob(t *testing.T) {
 		"a holder on a quorum queue":             func(s *site) { jobMeetsAHolder(s, "export") },
 		"a job that coalesces on a quorum queue": func(s *site) { jobMeetsAHolder(s, "payload") },
 		"a killed process on a quorum queue":     killedProcess,
+		"a job with a queue of its own":          func(s *site) { jobMeetsAHolder(s, "routed") },
+		"a chain's step with a queue of its own": func(s *site) { jobMeetsAHolder(s, "routed-step") },
+		"a pickled job on a quorum queue":        pickledJob,
 	})
 }
 
