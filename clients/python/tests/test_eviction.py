@@ -110,17 +110,17 @@ class Blocking(unittest.TestCase):
         with ExitStack() as stack:
             test(dbapi(stack, "sqlite", partial(sqlite3.connect, SQLITE, timeout=0)))
 
-    def test_an_account_that_cannot_evict_still_writes_to_mysql(self) -> None:
-        """It has the grants of a guard that predates fence.take_over."""
+    def test_an_account_that_cannot_evict_is_told_to_reinstall_on_mysql(self) -> None:
         with ExitStack() as stack:
             root = dbapi(stack, "mysql")
             root.execute("CREATE OR REPLACE USER old@localhost")
             for grant in "INSERT ON payments", "EXECUTE ON PROCEDURE fence.enter", "EXECUTE ON PROCEDURE fence.leave":
                 root.execute(f"GRANT {grant} TO old@localhost")
             writer = dbapi(stack, "mysql", partial(CONNECT["mysql"], user="old"))
-            with writer.fenced(writer.take_over(), client.take_over("later")):
-                writer.pay(1)
-            self.assertEqual(writer.committed(), [1])
+            with self.assertRaisesRegex(highwater.HighwaterError, "lacks fence.take_over.*highwater fence install"):
+                with writer.fenced(writer.take_over()):
+                    writer.pay(1)
+            self.assertEqual(writer.committed(), [])
 
 
 class Asyncio(unittest.IsolatedAsyncioTestCase):

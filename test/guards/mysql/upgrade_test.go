@@ -2,6 +2,7 @@ package mysql_test
 
 import (
 	"database/sql"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -59,7 +60,7 @@ func upgradeFrom(t *testing.T, commit string) {
 	if _, err := mysql.Raise(t.Context(), d.root, "", 7); err != nil {
 		t.Fatal(err)
 	}
-	works := func(version int) {
+	works := func(version int, hasCheck bool) {
 		t.Helper()
 		s, err := mysql.Status(t.Context(), d.root)
 		if err != nil || s.Version != version || s.Level != fence.LevelEnforced || s.Least != 7 {
@@ -78,23 +79,21 @@ func upgradeFrom(t *testing.T, commit string) {
 			_, err := tx.Exec(write)
 			return err
 		})
-		if err != nil {
+		if !hasCheck {
+			guardtest.WantText(t, fmt.Sprint(err), `may not call it; run "highwater fence install"`)
+		} else if err != nil {
 			t.Error(err)
 		}
 	}
 	run(testbin.Current(t), "verify", target, "--dev")
 	from := min(1+slices.Index(testbin.Releases, commit), 4)
-	works(from)
+	works(from, slices.Contains(testbin.Supported, commit))
 	if from < 4 {
 		contract.WantTooOldToPrune(t, d.contract())
 	}
 	manual := d.as(d.app)
 	manual.ok("SET autocommit = 0")
 	if from < 3 {
-		// A helper falls back to fence.enter in the same transaction, which must keep its claims.
-		manual.ok(d.enter(42, "A"))
-		manual.fails("42000", "take_over", d.takeOver(42, "B"))
-		manual.ok(d.enter(42, "B") + write + "; ROLLBACK")
 		if _, err := mysql.Reset(t.Context(), d.root, fence.Reset{To: 1}); !strings.Contains(hint.Of(err), "upgrade") {
 			t.Errorf("reset: %v", err)
 		}
@@ -103,7 +102,7 @@ func upgradeFrom(t *testing.T, commit string) {
 	o.LockTimeout, o.Writers = time.Second, []string{"root@localhost"} // existing writers get the new procedures too
 	o.Columns, o.AllowInsert = []string{"amount"}, true
 	d.unchanged(func() { d.install(o) })
-	works(4)
+	works(4, true)
 	app.ok("UPDATE invoices SET customer = 'c2'; INSERT INTO invoices (id) VALUES ('new')")
 
 	if from < 3 {

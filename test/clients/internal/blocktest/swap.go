@@ -15,9 +15,10 @@ import (
 func SwapDatabase(t *testing.T) *Database { return onMySQL(t, mytest.Start(t), "enforcing") }
 
 // CheckSwappedTable requires the blocks of a table's resources to fail while it has lost its triggers, and no others.
+// They must also fail while the guard lacks its check for lost triggers.
 func (db *Database) CheckSwappedTable(t *testing.T, helper Helper) {
-	install := func(binary string) {
-		testbin.Run(t, nil, binary, "fence", "install", db.target(), "--table", "swapped", "--resource", "'swapped/' || name")
+	install := func() {
+		testbin.Run(t, nil, testbin.Current(t), "fence", "install", db.target(), "--table", "swapped", "--resource", "'swapped/' || name")
 	}
 	// The blocks write to the table items, which stays guarded.
 	succeeds := func(prefix, when string) {
@@ -25,30 +26,28 @@ func (db *Database) CheckSwappedTable(t *testing.T, helper Helper) {
 			t.Errorf("a block %s: got %s, want success", when, r.Detail)
 		}
 	}
-	fails := func() error {
+	fails := func(want string) error {
 		resource := "swapped/" + rand.Text()[:12]
 		r := db.writeOnce(t, helper, resource, false)
 		var rows int
 		testkit.Must(t, db.admin.QueryRow("SELECT count(*) FROM items WHERE name = '"+resource+"'").Scan(&rows))
-		if r.Outcome != RolledBack || !strings.Contains(r.Detail, "--table "+db.Name+".swapped") || rows != 0 {
-			return fmt.Errorf("got %s (%s) and %d rows, want a rollback that names the table", r.Outcome, r.Detail, rows)
+		if r.Outcome != RolledBack || !strings.Contains(r.Detail, want) || rows != 0 {
+			return fmt.Errorf("got %s (%s) and %d rows, want a rollback that says %q", r.Outcome, r.Detail, rows, want)
 		}
 		return nil
 	}
 	const swap = "CREATE TABLE copy LIKE swapped; RENAME TABLE swapped TO old, copy TO swapped; DROP TABLE old"
 	db.exec(t, "CREATE TABLE IF NOT EXISTS swapped (name VARCHAR(64))")
-	install(testbin.Current(t))
+	install()
 	succeeds("swapped/", "before the swap")
 	db.exec(t, swap)
-	testkit.Eventually(t, "the pass to expire", fails)
+	namesTable := "--table " + db.Name + ".swapped"
+	testkit.Eventually(t, "the pass to expire", func() error { return fails(namesTable) })
 	succeeds("swap/", "with another prefix")
-	testkit.Must(t, fails())
+	testkit.Must(t, fails(namesTable))
 
-	install(testbin.Oldest(t)) // which puts its own check back
-	db.exec(t, "DROP PROCEDURE fence.check_tables; "+swap)
-	testkit.Must(t, fails())
-	db.exec(t, "DROP PROCEDURE fence.check_triggers; DROP TRIGGER fence.admit; DROP TRIGGER fence.enter")
-	succeeds("swapped/", "under a guard without the check")
-	install(testbin.Current(t))
+	db.exec(t, "DROP PROCEDURE fence.check_tables")
+	testkit.Must(t, fails(`may not call it; run "highwater fence install"`))
+	install()
 	succeeds("swapped/", "after the repair")
 }
