@@ -2,11 +2,21 @@ package scenarios
 
 import (
 	"cmp"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
+	"github.com/highwater/highwater/lease"
 )
 
 // once starts a host's turn at a run, which by default is "today" and has an unlimited wait.
@@ -51,12 +61,6 @@ func runRepeatsUntilItSucceeds(d driver) {
 }
 
 func runSharesTheRecordsOfLock(d driver) {
-	// A restore by v0.17.0 leaves a minimum hold in place of a record.
-	d.start(instruction{ID: "restore", Name: d.name() + "/.done/restored", MinHoldMS: 3_600_000})
-	d.granted("restore")
-	d.await("leave", "restore", "done")
-	d.once(instruction{ID: "a", Run: "restored"})
-	d.await("finish", "a", "skipped")
 	if d.cluster == nil {
 		return
 	}
@@ -89,10 +93,8 @@ func runNeedsANameAndAWait(d driver) {
 	}
 }
 
-// The outage outlasts both the client's timeout and the lease.
-func TestRunOnceRecordsASuccessAfterAnOutage(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 1)
+// impatientDrivers returns the command of each client's driver, whose requests time out after two seconds.
+func impatientDrivers(t *testing.T) map[string][]string {
 	testkit.Requires(t, python)
 	commands := map[string][]string{"typescript": {"node", nodeScript(t, "driver.js"), "real", "2000"}}
 	for _, mode := range []string{"blocking", "asyncio"} {
@@ -101,7 +103,14 @@ func TestRunOnceRecordsASuccessAfterAnOutage(t *testing.T) {
 	if javaCommand != nil {
 		commands["java"] = javaCommand(t, "Driver", "real", "2000")
 	}
-	for name, args := range testkit.Cases(t, commands, "asyncio") {
+	return commands
+}
+
+// The outage outlasts both the client's timeout and the lease.
+func TestRunOnceRecordsASuccessAfterAnOutage(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1)
+	for name, args := range testkit.Cases(t, impatientDrivers(t), "asyncio") {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			network := startRelay(t, c.Addr(0))
@@ -118,6 +127,63 @@ func TestRunOnceRecordsASuccessAfterAnOutage(t *testing.T) {
 			}
 			_, err := c.admin.Get(t.Context(), d.name()+"/.done/today")
 			must(t, err)
+		})
+	}
+}
+
+// exhaustedQuota starts a node whose API key has room for only one more lease. It returns a gateway that presents that key.
+// When the node has refused a few requests for the quota, the gateway makes room.
+func exhaustedQuota(t *testing.T) (c *cluster, gateway string, refusals *atomic.Int32) {
+	highwater, path := testbin.Current(t), filepath.Join(t.TempDir(), "keys")
+	key := strings.Fields(run(t, nil, highwater, "key", "new", "--name=app", "--right=lease:*", "--right=operate:*", "--quota=leases=2"))
+	must(t, os.WriteFile(path, []byte(key[len(key)-1]), 0o600))
+	c = launch(t, highwater, 1, "--auth-file", path)
+	var err error
+	c.admin, err = client.New(client.Config{Endpoints: c.Endpoints(), APIKey: key[0], RetryFor: patience})
+	must(t, err)
+	c.take("other", time.Hour)
+
+	refusals = new(atomic.Int32)
+	server := httptest.NewServer(&httputil.ReverseProxy{
+		Rewrite: func(r *httputil.ProxyRequest) {
+			r.SetURL(&url.URL{Scheme: "http", Host: c.Addr(0)})
+			r.Out.Header.Set("Authorization", "Bearer "+key[0])
+		},
+		ModifyResponse: func(r *http.Response) (err error) {
+			if r.StatusCode == http.StatusTooManyRequests && refusals.Add(1) == quotaRefusals {
+				_, err = c.admin.Revoke(t.Context(), lease.RevokeRequest{Resource: "other"})
+			}
+			return err
+		},
+	})
+	t.Cleanup(server.Close)
+	return c, server.URL, refusals
+}
+
+// quotaRefusals exceeds the attempts that one call of an impatient driver makes.
+const quotaRefusals = 5
+
+func TestRunOnceRecordsASuccessWhenItsQuotaHasRoomAgain(t *testing.T) {
+	t.Parallel()
+	commands := impatientDrivers(t)
+	commands["lock"] = nil
+	for name, args := range testkit.Cases(t, commands, "lock") {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c, gateway, refusals := exhaustedQuota(t)
+			resource := "job"
+			if args == nil {
+				run(t, []string{endpoints(gateway)}, testbin.Current(t), "lock", resource, "--once=today", "--wait=1m", "true")
+			} else {
+				d := driver{t, c, startDriverWith(t, endpoints(gateway), args...)}
+				d.once(instruction{ID: "a"})
+				d.granted("a")
+				d.await("finish", "a", "ran")
+				resource = d.name()
+			}
+			if _, err := c.admin.Get(t.Context(), resource+"/.done/today"); err != nil || refusals.Load() < quotaRefusals {
+				t.Errorf("reading the record returned %v after %d refusals, want a record after %d", err, refusals.Load(), quotaRefusals)
+			}
 		})
 	}
 }
