@@ -129,10 +129,11 @@ func TestDevKeepsData(t *testing.T) {
 	}
 }
 
-func TestDevTokensIncreaseAcrossRunsWithoutData(t *testing.T) {
+func TestDevTokensIncreaseAcrossRunsAndStayBelowARealClusters(t *testing.T) {
 	testkit.SkipIfShort(t, "takes over a second")
 	t.Parallel()
 	last := lease.Token(math.MaxInt32)
+	oldestFloor := lease.AutoFloor(time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC).Unix())
 	for range 2 {
 		p := start(t, "dev", "--port=0", "--nodes=1", "--json")
 		var url string
@@ -144,8 +145,8 @@ func TestDevTokensIncreaseAcrossRunsWithoutData(t *testing.T) {
 		must(t, err)
 		grant, err := c.Acquire(t.Context(), lease.AcquireRequest{Resource: "a", Holder: "h"})
 		c.Close()
-		if err != nil || grant.Token <= last {
-			t.Fatalf("Acquire returned the token %d and %v, want one above %d", grant.Token, err, last)
+		if err != nil || grant.Token <= last || grant.Token >= oldestFloor {
+			t.Fatalf("Acquire returned the token %d and %v, want a token between %d and %d", grant.Token, err, last, oldestFloor)
 		}
 		last = grant.Token
 		p.Signal(t, syscall.SIGINT)

@@ -38,8 +38,6 @@ type Dev struct {
 	Port     int    // of the first node's API; zero: free ports
 	LogLevel string
 	Floor    lease.Token
-	// AutoFloor takes the floor from the clock instead.
-	AutoFloor bool
 	// RaftTimeout replaces the default in tests that must not see an election.
 	RaftTimeout time.Duration
 }
@@ -103,7 +101,6 @@ func (d Dev) Start(ctx context.Context, logs io.Writer) (_ *DevCluster, err erro
 			InitialCluster:   c.InitialCluster(),
 			LogStore:         cluster.LogStoreWAL,
 			TokenFloor:       d.Floor,
-			AutoFloor:        d.AutoFloor,
 			Disposable:       true,
 			RaftTimeout:      d.RaftTimeout,
 			LeaderWait:       5 * time.Second,
