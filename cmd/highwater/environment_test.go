@@ -103,7 +103,7 @@ func TestKubernetesServiceLinksAffectNoCommand(t *testing.T) {
 	for _, command := range parser.Model.Leaves(true) {
 		for _, flag := range slices.Concat(command.AllFlags(false)...) {
 			variable := variableOf(flag.Name)
-			if serviceLinks.MatchString(variable) && (len(flag.Envs) > 0 || !isServiceLink(variable)) {
+			if (serviceLinks.MatchString(variable) || strings.HasSuffix(variable, "_PORT")) && (len(flag.Envs) > 0 || !isServiceLink(variable)) {
 				t.Errorf("%s --%s reads or refuses %s, which Kubernetes can set", command.Path(), flag.Name, variable)
 			}
 		}
