@@ -82,4 +82,11 @@ func TestFullClusterNamesTheNodeWithTheLeastMemory(t *testing.T) {
 		t.Errorf("health --cluster printed %q, want the state full", got)
 	}
 	expect(t, exitDone, "ready", "health", at)
+	for _, command := range []string{"status", "node list"} {
+		got := expect(t, exitDone, "warning: new leases are refused: "+cause, append(strings.Fields(command), at)...)
+		if n := strings.Count(got, cause); n != 1 {
+			t.Errorf("%s printed the cause %d times, want once", command, n)
+		}
+	}
+	expect(t, exitDone, cause, "node", "list", "--json", at)
 }

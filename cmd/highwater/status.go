@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/survey"
+	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -30,7 +31,7 @@ func (s *status) Run(ctx context.Context, out *streams) error {
 		for _, v := range views {
 			printView(w, v)
 		}
-		printClusterWarnings(w, views)
+		printEachClustersWarnings(w, views)
 		printFoundFrozen(w, frozen)
 	}); err != nil {
 		return err
@@ -76,12 +77,15 @@ func printView(w io.Writer, v survey.View) {
 	fmt.Fprintf(w, "  failure tolerance: %d\n", c.Tolerance())
 }
 
-// printClusterWarnings prints each cluster's warning once, although every endpoint repeats it.
-func printClusterWarnings(w io.Writer, views []survey.View) {
-	warned := map[string]bool{}
+// printEachClustersWarnings groups the views by their cluster, because a split brain has several.
+func printEachClustersWarnings(w io.Writer, views []survey.View) {
+	clusters := map[string][]wire.Cluster{}
 	for _, v := range views {
-		if v.Cluster != nil && !warned[v.Cluster.ClusterID] {
-			warned[v.Cluster.ClusterID] = printClusterWarning(w, v.Cluster.Nodes)
+		if v.Cluster != nil {
+			clusters[v.Cluster.ClusterID] = append(clusters[v.Cluster.ClusterID], *v.Cluster)
 		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(clusters)) {
+		printClusterWarnings(w, clusters[id]...)
 	}
 }

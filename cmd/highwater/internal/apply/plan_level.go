@@ -21,7 +21,7 @@ func (p *planner) keepRollbackPossible() {
 	}
 	isNewer := func(m *machine) bool { return m.check.level > level }
 	anyNewer := slices.ContainsFunc(p.fit(), func(m *machine) bool { return isNewer(m) || m.runningLevel > level })
-	if p.RaiseFeatureLevel || p.forms || level == 0 || !anyNewer {
+	if p.forms || level == 0 || !anyNewer {
 		return
 	}
 
@@ -32,6 +32,10 @@ func (p *planner) keepRollbackPossible() {
 		if isMember && (m.running == nil || m.runningLevel <= level || !m.hasData) {
 			holders[m.id] = true
 		}
+	}
+	if p.RaiseFeatureLevel {
+		p.refuseLateJoins(level, holders)
+		return
 	}
 	// raises reports whether a step must be left out. Otherwise, it notes whether the node holds the level back afterwards.
 	raises := func(m *machine, verb string, holdsAfterwards bool) bool {
@@ -67,4 +71,21 @@ func (p *planner) keepRollbackPossible() {
 		}
 		return false
 	})
+}
+
+// refuseLateJoins refuses to start an empty node whose binary supports only the present level, after the last of the members
+// that hold the level back is gone. The level would have risen by then, so the node could not join.
+func (p *planner) refuseLateJoins(level int, holders map[string]bool) {
+	for _, s := range p.steps {
+		switch {
+		case s.action == actEvict, s.action == actStart && s.check.level > level:
+			delete(holders, s.id)
+		case s.action != actJoin || s.check.level > level:
+		case len(holders) > 0:
+			holders[s.id] = true
+		default:
+			p.refusals = append(p.refusals, fmt.Sprintf("%s could not join, because the feature level would first rise above %d, "+
+				"the highest that its binary supports: add --package with the other nodes' release", s.id, level))
+		}
+	}
 }

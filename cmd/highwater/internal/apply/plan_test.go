@@ -249,6 +249,16 @@ func TestPlanKeepsARollbackPossible(t *testing.T) {
 		"removing it with the flag":          {func(w world) { w.upgraded("n1 n2"); w.remove("n3"); w.RaiseFeatureLevel = true }, "remove n3", ""},
 		"removing one of two":                {func(w world) { w.upgraded("n1"); w.remove("n3") }, "remove n3", ""},
 		"replacing the last node":            {func(w world) { w.upgraded(all); w.wipe("n3"); w.Replace = []string{"n3"} }, "", asks},
+		"replacing it with a newer binary": {func(w world) {
+			w.upgraded(all)
+			w.wipe("n3")
+			w.Replace, w.RaiseFeatureLevel = []string{"n3"}, true
+		}, "copy n3 *, remove n3, join n3", ""},
+		"replacing one of two old nodes": {func(w world) {
+			w.upgraded("n1")
+			w.wipe("n3")
+			w.Replace, w.RaiseFeatureLevel = []string{"n3"}, true
+		}, "copy n3 *, remove n3, join n3", ""},
 		"an old node joins first": {func(w world) {
 			w.upgraded("n1 n2")
 			w.addBlank("n4")

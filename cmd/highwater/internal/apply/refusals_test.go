@@ -116,6 +116,18 @@ func TestRefusals(t *testing.T) {
 			w.remove("n3")
 			w.offer(testLevel)
 		}, "add --raise-feature-level"},
+		"replacing the last old node without a package": {func(w world) {
+			w.upgraded("n1 n2")
+			w.wipe("n3")
+			w.Replace, w.RaiseFeatureLevel = []string{"n3"}, true
+		}, "n3 could not join"},
+		"adding an old node in place of the last one": {func(w world) {
+			w.upgraded("n1 n2")
+			w.halt("n3")
+			w.remove("n3")
+			w.addBlank("n4")
+			w.RaiseFeatureLevel = true
+		}, "n4 could not join"},
 		"removing during a recovery": {func(w world) { w.edit("n1", "HIGHWATER_PAUSED=true"); w.remove("n3") }, "n3 cannot be removed"},
 
 		"a new cluster after a wipe": {func(w world) { w.wipe(all); w.NewCluster = true }, "only for the first day"},

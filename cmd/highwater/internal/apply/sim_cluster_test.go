@@ -36,6 +36,7 @@ type simCluster struct {
 	electionSince, quorumSince time.Time
 	term                       uint64
 	level                      int
+	full                       string // why it refuses new leases
 	simState
 
 	// replaces is the cluster that was lost before this one began, or nil.
@@ -253,6 +254,7 @@ func (s *sim) viewOf(m *simMachine) wire.Cluster {
 	}
 	c := data.cluster
 	view.ClusterID, view.FeatureLevel, view.CommitIndex, view.LastToken = c.id, c.level, data.index, data.lastToken
+	view.Full = c.full
 	if self := c.member(m.id); self != nil && self.isUp() {
 		view.Term = c.term
 		if c.leader != nil {
