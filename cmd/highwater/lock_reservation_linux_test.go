@@ -30,9 +30,13 @@ func testLockReservations(t *testing.T, endpoint string) {
 			example := testkit.BlockWith(c.T, "docs/develop/lock.md", "sh", "--replacing")
 			c.exits(c.sh("set -ae\n"+strings.ReplaceAll(example, "exports/42", c.name)), 0)
 		},
+		"names a process that the command has left behind": func(c *lockCase) {
+			c.exits(c.sh("highwater lock $NAME --ttl 1h --max-hold 3s -c 'nohup sleep 600 >/dev/null 2>&1 &' 2>errors"), exitLost)
+			c.matches("errors", `--max-hold of 3s, so the process "sleep" \(PID \d+\) was terminated\nhint: the command had exited with 0, .*setsid`)
+		},
 		"ends a hung job at its limit": func(c *lockCase) {
 			c.exits(c.sh("highwater lock $NAME --ttl 1h --max-hold 1s ./idle 2>errors"), exitLost)
-			c.matches("errors", `--max-hold of 1s`)
+			c.matches("errors", `--max-hold of 1s, so the command was terminated`)
 			if c.held() {
 				c.Error("the lease was not released")
 			}

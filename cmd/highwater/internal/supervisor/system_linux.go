@@ -58,7 +58,9 @@ func findProcess(pid int) (process, bool) {
 // parseStat reads the format of proc_pid_stat(5). The name in parentheses can contain any character.
 func parseStat(pid int, stat string) (process, bool) {
 	const state, parent, group, session, threads = 0, 1, 2, 3, 17
-	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])
+	head, tail, _ := strings.CutLast(stat, ")")
+	_, name, _ := strings.Cut(head, "(")
+	fields := strings.Fields(tail)
 	if len(fields) <= threads {
 		return process{}, false
 	}
@@ -67,7 +69,7 @@ func parseStat(pid int, stat string) (process, bool) {
 		return n
 	}
 	return process{
-		pid: pid, parent: number(parent), group: number(group), session: number(session),
+		pid: pid, parent: number(parent), group: number(group), session: number(session), name: name,
 		exited: fields[state] == "Z" && number(threads) <= 1, // other threads can outlive the main one
 	}, true
 }

@@ -9,7 +9,7 @@ func FuzzProcessNameDoesNotAffectStat(f *testing.F) {
 	f.Fuzz(func(t *testing.T, name string) {
 		parseStat(9, name) // must not panic
 		got, ok := parseStat(9, "9 ("+name+") S 8 7 6 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 5\n")
-		if want := (process{pid: 9, parent: 8, group: 7, session: 6}); !ok || got != want {
+		if want := (process{pid: 9, parent: 8, group: 7, session: 6, name: name}); !ok || got != want {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	})

@@ -27,7 +27,7 @@ func setSubreaper(bool) {}
 func jobAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{} }
 
 func listProcesses() ([]process, error) {
-	ps := exec.Command("/bin/ps", "-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid=", "-o", "state=")
+	ps := exec.Command("/bin/ps", "-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid=", "-o", "state=", "-o", "comm=")
 	out, err := ps.Output()
 	var table []process
 	for line := range strings.Lines(string(out)) {
@@ -36,6 +36,7 @@ func listProcesses() ([]process, error) {
 		if _, err := fmt.Sscan(line, &p.pid, &p.parent, &p.group, &state); err == nil && p.pid != ps.Process.Pid {
 			p.session, _ = unix.Getsid(p.pid)
 			p.exited = state[0] == 'Z'
+			p.name = strings.Join(strings.Fields(line)[4:], " ")
 			table = append(table, p)
 		}
 	}

@@ -19,6 +19,7 @@ const (
 // process is a row of the system's process table.
 type process struct {
 	pid, parent, group, session int
+	name                        string
 	exited                      bool // but not yet reaped
 }
 

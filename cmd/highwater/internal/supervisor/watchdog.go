@@ -28,6 +28,7 @@ type watchdog struct {
 
 	deadline    time.Duration
 	terminating bool
+	leftBehind  *LeftBehind // when the termination began
 }
 
 // runWatchdog is the watchdog process. It must run on the main thread, to which the parent-death signal is tied.
@@ -160,17 +161,26 @@ func (w *watchdog) detached(p process) bool { return p.session != w.session && p
 
 func (w *watchdog) terminate() {
 	if !w.terminating {
-		w.terminating = true
+		w.beginTermination()
 		w.job.signal(syscall.SIGTERM, everyProcess)
 	}
 }
 
+// beginTermination notes whether the command has already exited.
+func (w *watchdog) beginTermination() {
+	if !w.terminating && w.pid == 0 && w.straggler.pid != 0 {
+		w.leftBehind = &LeftBehind{PID: w.straggler.pid, Name: w.straggler.name, Code: w.code()}
+	}
+	w.terminating = true
+}
+
 func (w *watchdog) kill() report {
+	w.beginTermination()
 	if hasSubreaper && w.pid != 0 && w.job.group != 0 {
 		_ = syscall.Kill(-w.job.group, syscall.SIGKILL) // usually the whole job, and faster than a scan
 	}
 	killed := w.job.kill(func() bool { return !w.reap() })
-	return report{Done: true, Result: Result{Started: true, LeaseEnded: true, Survivors: !killed}}
+	return report{Done: true, Result: Result{Started: true, LeaseEnded: true, Survivors: !killed, LeftBehind: w.leftBehind}}
 }
 
 // reap collects the children that have exited, and reports whether any are left.
@@ -220,10 +230,17 @@ func (w *watchdog) stragglerRuns() bool {
 }
 
 func (w *watchdog) outcome() report {
-	r := report{Done: true, Result: Result{Started: true, Code: w.status.ExitStatus(), LeaseEnded: w.terminating}}
+	r := report{Done: true, Result: Result{Started: true, Code: w.code(), LeaseEnded: w.terminating, LeftBehind: w.leftBehind}}
 	if w.status.Signaled() {
 		r.Signal = w.status.Signal()
-		r.Result.Code = 128 + int(r.Signal)
 	}
 	return r
+}
+
+// code returns the exit code of the command, or 128 plus the number of the signal that killed it.
+func (w *watchdog) code() int {
+	if w.status.Signaled() {
+		return 128 + int(w.status.Signal())
+	}
+	return w.status.ExitStatus()
 }
