@@ -114,6 +114,9 @@ func FromError(e *lease.Error) Problem {
 		Reason: e.Reason, SupersededBy: e.SupersededBy, HighWater: e.HighWater, Leader: e.Leader,
 		Procedure: e.Procedure, Replayed: e.Replayed,
 	}
+	if e.Code == lease.CodeLeaseLost && e.Reason == lease.ReasonRestored { // the lease lasts until its deadline
+		p.Title = "The lease cannot be renewed"
+	}
 	if text, ok := storedtext.Display[e.Detail]; ok {
 		p.Detail, p.Procedure = text.Detail, text.Procedure
 	}

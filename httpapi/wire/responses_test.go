@@ -243,3 +243,13 @@ func TestStoredDetailIsReworded(t *testing.T) {
 		t.Errorf("detail %q, hint %q", e.Detail, e.Hint())
 	}
 }
+
+func TestRestoredLeaseIsNotCalledEnded(t *testing.T) {
+	for reason, want := range map[lease.Reason]string{
+		lease.ReasonRestored: "The lease cannot be renewed", lease.ReasonExpired: "The lease has ended",
+	} {
+		if got := FromError(&lease.Error{Code: lease.CodeLeaseLost, Reason: reason}).Title; got != want {
+			t.Errorf("the title for the reason %s is %q, want %q", reason, got, want)
+		}
+	}
+}
