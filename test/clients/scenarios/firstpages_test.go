@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -37,8 +38,36 @@ func pageScript(page string) (script, output string) {
 	return script, output
 }
 
-// followFirstPage runs a client's first page in an empty directory, as the owner of an empty database. Then it runs the
-// page's job with a stale token. standIns has pairs of a command of the page and its replacement.
+// rulesOf returns the titles of a page's rules for a block.
+func rulesOf(t *testing.T, name string) (titles []string) {
+	_, section, _ := strings.Cut(testkit.Read(t, name), "## Rules for a block\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	for _, m := range regexp.MustCompile(`(?m)^\d\. \*\*(.*?)[.,]\*\*`).FindAllStringSubmatch(section, -1) {
+		titles = append(titles, m[1])
+	}
+	return titles
+}
+
+func TestFirstPagesKeepTheRulesOfTheReferenceInOrder(t *testing.T) {
+	const forAllClients = 5
+	all := rulesOf(t, "docs/reference/transactions.md")
+	for _, dir := range []string{"client", "clients/java", "clients/python", "clients/typescript"} {
+		got := rulesOf(t, dir+"/README.md")
+		want := slices.Clone(all[:forAllClients])
+		for _, rule := range all[forAllClients:] {
+			if slices.Contains(got, rule) {
+				want = append(want, rule)
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%s/README.md has the rules %q, want %q", dir, got, want)
+		}
+	}
+}
+
+// followFirstPage runs a client's first page in an empty directory, as the owner of an empty database. Before it ends the
+// trial, it runs the page's job with a stale token. Afterwards, it repeats the page's installation, which must leave the
+// existing table unguarded. standIns has pairs of a command of the page and its replacement.
 func followFirstPage(t *testing.T, name string, env []string, standIns ...string) {
 	page := testkit.Read(t, name)
 	if words := len(strings.Fields(page)); words > 1500 {
@@ -58,14 +87,18 @@ func followFirstPage(t *testing.T, name string, env []string, standIns ...string
 	if job == nil {
 		t.Fatalf("%s runs no job for B-1042", name)
 	}
-	script = strings.NewReplacer(standIns...).Replace(script) + `
+	install, uninstall := testkit.BlockWith(t, name, "sh", "fence install"), testkit.BlockWith(t, name, "sh", "fence uninstall")
+	script = strings.NewReplacer(append(standIns, uninstall, "true\n")...).Replace(script) + `
 		psql "$DATABASE_URL" -c "SELECT fence.enter('invoices/B-1042', 900000000000000)" >&2
 		psql "$DATABASE_URL" -Atc "SELECT amount FROM invoices ORDER BY id"
-		` + job[1] + ` 2>&1 || echo "exit $?"`
-	cmd := command(t, env, "bash", "-ec", script)
+		` + job[1] + ` 2>&1 || echo "exit $?"
+		{ ` + uninstall + `} >&2
+		bash -c "$0" >&2 || echo refused
+		psql "$DATABASE_URL" -c "UPDATE invoices SET amount = 0"`
+	cmd := command(t, env, "bash", "-ec", script, install)
 	cmd.Dir = t.TempDir()
 	got := testkit.Run(t, cmd)
-	pattern := "^" + regexp.QuoteMeta(want) + "107\n200\n.*not .*billed.*stale.*\nexit 1\n$"
+	pattern := "^" + regexp.QuoteMeta(want) + "107\n200\n.*not .*billed.*stale.*\nexit 1\nrefused\nUPDATE 2\n$"
 	if !regexp.MustCompile("(?s)" + pattern).MatchString(got) {
 		t.Errorf("%s printed\n%s\nwant a match for\n%s", name, got, pattern)
 	}
