@@ -10,7 +10,7 @@ import (
 
 func TestChaosTestsTheFirstClusterAsPrinted(t *testing.T) {
 	sh := newIsolatedShell(t)
-	sh.follow("docs/operate/first-cluster.md", []string{"On one machine"}, func(_, c string) string {
+	sh.follow("docs/operate/first-cluster.md", []string{"A local trial with three nodes"}, func(_, c string) string {
 		if strings.HasPrefix(c, "go build") {
 			return "true" // the other commands run the binary that is already built
 		}

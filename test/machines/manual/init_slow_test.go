@@ -12,9 +12,36 @@ import (
 func TestTheREADMEsTwoCommandsStartACluster(t *testing.T) {
 	t.Parallel()
 	sh := newOperator(t)
-	sh.must("bare_machine 1 2 3; mkdir dist; mv highwater-linux-amd64.deb dist")
+	sh.must("bare_machine 1; mkdir dist; mv highwater-linux-amd64.deb dist")
 	sh.must(confirmed(strings.ReplaceAll(testkit.BlockWith(t, "README.md", "sh", "highwater apply"), "~/highwater-", "")))
 	sh.must(". cluster/operator.env; highwater health --cluster; highwater lock report -- true")
+}
+
+func TestOneMachineStartsIsRecoveredAndGrowsAsPrinted(t *testing.T) {
+	t.Parallel()
+	const page = "docs/operate/first-cluster.md"
+	l := life{shell: newOperator(t)}
+	l.must(lifeFunctions + "bare_machine 1")
+	l.follow(page, []string{"On one machine"}, nil)
+
+	// A holder with the default TTL would depend on this machine's speed, so the holder of lifeFunctions has a longer TTL.
+	l.must(`highwater key new --name application --right 'lease:*' --add-to cluster/keys > application
+		highwater apply --dir cluster --yes; publish; hold; before=$(pid_of n1)`)
+	l.change(changesPage, "Apply a change")
+	l.must(`[ "$(pid_of n1)" != "$before" ]; sed -i /REMOVE_DEAD_AFTER/d cluster/n1/highwater.env
+		echo HIGHWATER_RAFT_TIMEOUT=1s >> cluster/n1/highwater.env; highwater apply --dir cluster --yes
+		await highwater renew life --token $HELD; kill -0 $HOLDER`)
+
+	// The backup is older than the sequence, the holder's token and the guard's mark.
+	l.must(`use; highwater next invoice-numbers; highwater fence install file:invoices; highwater fence raise file:invoices --to $TOKEN
+		bare_machine 1; STATUS=0; wait $HOLDER || STATUS=$?; [ $STATUS = 76 ]`)
+	l.follow(page, []string{"If the disk is lost"}, nil)
+	l.must(`[ $(highwater next invoice-numbers) = 20000 ]; hold; [ $HELD -gt $TOKEN ]; bare_machine 2 3`)
+
+	l.follow(page, []string{"Grow to three machines"}, nil)
+	l.must(`await healthy 3; kill -0 $HOLDER; [ "$(token_of_life)" = "$HELD" ]
+		kill $HOLDER; wait $HOLDER || true
+		machine halt n1; await highwater lock report -- true`)
 }
 
 func TestThreeMachinesStartAsPrintedAndRotateTheirAuditLogs(t *testing.T) {

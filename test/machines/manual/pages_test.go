@@ -49,7 +49,7 @@ func runDoc(t *testing.T, page string) {
 func TestFirstClusterWorksAsPrinted(t *testing.T) {
 	t.Parallel()
 	sh := newIsolatedShell(t)
-	sh.follow("docs/operate/first-cluster.md", []string{"On one machine"}, func(_, c string) string {
+	sh.follow("docs/operate/first-cluster.md", []string{"A local trial with three nodes"}, func(_, c string) string {
 		if strings.HasPrefix(c, "go build") {
 			build := `(cd "$CHECKOUT"; ` + strings.Replace(c, "/usr/local/bin", t.TempDir(), 1) + ")"
 			return testkit.ByTier(t, "true", "true", build) // the other commands run the binary that is already built
