@@ -223,7 +223,7 @@ func requestOf(r *Record) (method, path string, body map[string]any) {
 			body["limit"] = r.Limit
 		}
 		if len(r.With) > 0 {
-			body["resources"] = r.names()
+			body["resources"] = r.Names()
 			return http.MethodPost, "/v1/leases", body
 		}
 		return http.MethodPost, LeasePath(r.Name), body

@@ -124,7 +124,7 @@ func readGrant(r *Record, a responseBody) (valid bool) {
 	if len(r.With) == 0 {
 		leases = []responseBody{a}
 	}
-	names := r.names()
+	names := r.Names()
 	if r.Limit > 0 { // Check verifies that it is a slot of the pool
 		r.Granted, names = a.Resource, []string{a.Resource}
 	}
@@ -155,7 +155,7 @@ func readProblem(r *Record, a responseBody, got reply) {
 		r.WaitedMs = a.WaitedMs
 		if len(a.BlockedBy) > 0 {
 			r.HeldName = a.BlockedBy[0].Resource
-			expect(r, slices.Contains(r.names(), r.HeldName), got.body)
+			expect(r, slices.Contains(r.Names(), r.HeldName), got.body)
 		}
 		// A replayed refusal names the holder at the time of the first attempt.
 		if a.CurrentToken != 0 && !a.Replayed {

@@ -1,5 +1,5 @@
-// Package chaos tests Highwater's invariants against real processes. It is the machinery behind highwater chaos: its
-// API stays compatible, but is not meant for applications.
+// Package chaos tests Highwater's invariants against real processes. It is the machinery behind highwater chaos.
+// Its API can change in any release.
 //
 // It has four parts:
 //

@@ -15,42 +15,38 @@ import (
 )
 
 // Op is the type of a record.
-type Op string
+type Op = history.Op
 
 // Outcome is what a client may conclude from one attempt.
-type Outcome string
+type Outcome = history.Outcome
 
 // Record types and outcomes.
 const (
-	OpAcquire   = Op(history.OpAcquire)
-	OpRenew     = Op(history.OpRenew)
-	OpRelease   = Op(history.OpRelease)
-	OpGet       = Op(history.OpGet)
-	OpNext      = Op(history.OpNext)
-	OpQueue     = Op(history.OpQueue)
-	OpSession   = Op(history.OpSession)
-	OpHeartbeat = Op(history.OpHeartbeat)
-	OpEnd       = Op(history.OpEnd)
-	OpWrite     = Op(history.OpWrite)
-	OpRestore   = Op(history.OpRestore)
-	OpFault     = Op(history.OpFault)
-	OpRevoke    = Op(history.OpRevoke)
-	OpHold      = Op(history.OpHold)
-	OpWatch     = Op(history.OpWatch)
-	OpEvent     = Op(history.OpEvent)
-	OpStall     = Op(history.OpStall)
+	OpAcquire   = history.OpAcquire
+	OpRenew     = history.OpRenew
+	OpRelease   = history.OpRelease
+	OpGet       = history.OpGet
+	OpNext      = history.OpNext
+	OpQueue     = history.OpQueue
+	OpSession   = history.OpSession
+	OpHeartbeat = history.OpHeartbeat
+	OpEnd       = history.OpEnd
+	OpWrite     = history.OpWrite
+	OpRestore   = history.OpRestore
+	OpFault     = history.OpFault
+	OpRevoke    = history.OpRevoke
+	OpHold      = history.OpHold
+	OpWatch     = history.OpWatch
+	OpEvent     = history.OpEvent
+	OpStall     = history.OpStall
 
-	OK      = Outcome(history.OK)      // applied
-	Refused = Outcome(history.Refused) // not applied, now or later
-	Unknown = Outcome(history.Unknown) // may have been applied, or may be later
+	OK      = history.OK      // applied
+	Refused = history.Refused // not applied, now or later
+	Unknown = history.Unknown // may have been applied, or may be later
 )
 
 // Record is one attempt and its outcome. chaos/README.md describes the fields.
-type Record history.Fields[Op, Outcome]
-
-func (r Record) String() string { return convert[history.Record]([]Record{r})[0].String() }
-
-func (r *Record) names() []string { return append([]string{r.Name}, r.With...) }
+type Record = history.Record
 
 // History collects the records of many clients. It is safe for concurrent use.
 type History struct {
@@ -73,7 +69,7 @@ func (h *History) Add(r Record) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.records = append(h.records, r)
-	if r.Outcome == OK && history.Op(r.Op).IsRequest() {
+	if r.Outcome == OK && r.Op.IsRequest() {
 		h.succeeded++
 	}
 }

@@ -87,7 +87,7 @@ func (r *run) check(load Load, left []Leftover) (Summary, error) {
 			violating = append(violating, v.Records...)
 		}
 		err = errors.Join(err, history.SaveTimeline(filepath.Join(r.Dir, "timeline.html"),
-			convert[history.Record](records), convert[history.Record](violating)))
+			records, violating))
 	}
 	return s, err
 }
@@ -112,8 +112,8 @@ func recoveryOf(fault *Record, effect history.Effect, outages history.Outages, t
 
 func summarize(records []Record, tolerate ...string) Summary {
 	s := Summary{Faults: map[string]int{}, Recoveries: []Recovery{}, Violations: []Violation{}}
-	outages := history.FindOutages(convert[history.Record](records))
-	effects := history.Effects(convert[history.Record](records))
+	outages := history.FindOutages(records)
+	effects := history.Effects(records)
 	for i := range records {
 		r := &records[i]
 		switch r.Op {
@@ -142,6 +142,6 @@ func summarize(records []Record, tolerate ...string) Summary {
 			s.Fenced++
 		}
 	}
-	s.Handovers = history.Handovers(convert[history.Record](records))
+	s.Handovers = history.Handovers(records)
 	return s
 }

@@ -53,7 +53,7 @@ func (r *run) orderedOutage(records []Record) (sum time.Duration) {
 	if len(r.Commands) == 0 || r.unrecovered {
 		return 0
 	}
-	outages := history.FindOutages(convert[history.Record](records))
+	outages := history.FindOutages(records)
 	for i := range records {
 		if f := &records[i]; f.Op == OpFault && slices.Contains(r.Commands, f.Name) {
 			total, _ := outages.During(f.Invoke, f.Return+f.RecoveryMs*int64(time.Millisecond))
@@ -106,7 +106,7 @@ func (r *run) untestedTolerance(s *Summary, records []Record) (reasons []string)
 	if len(r.Tolerate) == 0 {
 		return nil
 	}
-	if n := history.ExcusedLosses(convert[history.Record](records)); n > 0 {
+	if n := history.ExcusedLosses(records); n > 0 {
 		reasons = append(reasons, fmt.Sprintf("leases lost while the test machine stalled: %d", n))
 	}
 	for _, command := range r.Tolerate {

@@ -182,7 +182,7 @@ func (w *worker) groups(ctx context.Context) {
 		r.WaitMs = 500
 	}
 	if grant := w.acquire(ctx, r); grant.Outcome == OK {
-		names := r.names()
+		names := r.Names()
 		grant.Name = names[w.random.IntN(len(names))] // any resource identifies the grant
 		w.hold(ctx, grant)
 	}

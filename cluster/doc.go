@@ -1,6 +1,6 @@
 // Package cluster is one Raft node of a Highwater cluster. [Open] starts a [Node], and any node accepts any request.
 //
-// The package is machinery of the server. Its exported API stays compatible, but applications should use package
+// The package is machinery of the server. Its API can change in any release. Applications use package
 // client, and client/clienttest in their tests.
 //
 // # Layers

@@ -1,7 +1,7 @@
 // Package httpapi serves a node's HTTP API and web console. It parses and authorizes requests, and leaves every
 // decision about leases to an [Authority], which package cluster implements. openapi.yaml is the contract.
 //
-// This package is machinery. It stays compatible, but is not meant for users: use package client instead.
+// The package is machinery of the server. Its Go API can change in any release. Applications use package client.
 //
 // A route is one row in an op_*.go file, which joins a pattern, a permission and an operation. op.go has the steps
 // that every request passes through.

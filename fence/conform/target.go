@@ -5,8 +5,7 @@
 // wrong comparisons, marks lost in a restart, and checks made before locking. It does not try unlisted paths, all
 // interleavings, failover or restores.
 //
-// This package is the machinery behind highwater fence verify. Its API stays compatible, but is not meant for
-// applications.
+// This package is the machinery behind highwater fence verify. Its API can change in any release.
 package conform
 
 import (

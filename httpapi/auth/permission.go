@@ -1,6 +1,6 @@
 // Package auth implements API keys, workload identities, their permissions and the auth file.
 //
-// This package is machinery. It stays compatible, but is not meant for users: use the command highwater key instead.
+// The package is machinery of the server. Its API can change in any release. Use the command highwater key instead.
 package auth
 
 import (

@@ -1,6 +1,6 @@
 // Package wire defines the JSON of Highwater's HTTP API, shared by the server and the Go client.
 //
-// This package is machinery. It stays compatible, but is not meant for users: use package client instead.
+// Applications use package client. This package stays compatible, because some methods of the client return its types.
 //
 // The Read functions parse requests. They reject unknown, duplicate or wrongly cased fields, invalid UTF-8,
 // trailing data and fractions, and name the field. They accept any exact spelling of a whole number, and null

@@ -48,7 +48,7 @@ func requestedTogether(records []Record) map[string]bool {
 	together := map[string]bool{}
 	for i := range records {
 		if r := &records[i]; r.Op == OpAcquire && len(r.With) > 0 {
-			for _, name := range r.names() {
+			for _, name := range r.Names() {
 				pool, _, _ := lease.SplitSlot(name)
 				together[name], together[pool] = true, true
 			}
