@@ -134,10 +134,6 @@ func TestRestoreWaitsForTheFeatureLevel(t *testing.T) {
 		nodetest.WantError(t, err, refusal)
 		_, err = n.FinishRecovery(c.context(), lease.FloorRequest{AtLeast: held.Token})
 		nodetest.WantError(t, err, refusal)
-		for _, unchecked := range []fsm.Command{fsm.Stage{}, fsm.Restore{Generation: lease.Generation{1}}} { // as an older follower sends them
-			_, err = n.write(c.context(), unchecked)
-			nodetest.WantError(t, err, refusal)
-		}
 
 		c.mustRemove("n3")
 		c.eventually("the level rises", func() bool { return c.leader().Status().FeatureLevel == newest })

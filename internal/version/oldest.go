@@ -7,7 +7,7 @@ import (
 
 // Oldest is the oldest release that may run together with this one, as a node, command or proxy. Raise it only when
 // keeping it would take code. It does not limit stored data, which opens whichever release wrote it, nor clients.
-const Oldest = "v0.17.0"
+const Oldest = "v0.18.0"
 
 // UpgradeAdvice names the two ways to upgrade a cluster that is older than Oldest.
 const UpgradeAdvice = "either stop all nodes and then start them on " + Number +

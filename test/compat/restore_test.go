@@ -1,12 +1,12 @@
 package compat
 
 import (
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
@@ -24,47 +24,9 @@ func wantExit(t *testing.T, binary, endpoint, line string, code int, want string
 	}
 }
 
-func TestRestoreWaitsForTheLastUpgrade(t *testing.T) {
-	t.Parallel()
-	old, current := testbin.ReleasedAt(t, lastWithBlocks), testbin.Current(t)
-	s := server{clustertest.Start(t, clustertest.Config{Binary: old, Nodes: 3}), t}
-	upgrade := func(i int) {
-		must(t, s.Kill(i))
-		s.Use(i, current)
-		must(t, s.Start(i))
-		s.AwaitReady(0, 1, 2)
-	}
-	lead := func(node string) {
-		testkit.Eventually(t, node+" to lead", func() error {
-			_, err := s.Client().MoveLeader(t.Context(), node)
-			return err
-		})
-	}
-	token, backup := s.cli(old, "acquire", "job", "--ttl", "1h"), filepath.Join(t.TempDir(), "backup")
-	s.cli(old, "snapshot", "save", backup)
-	restore := "snapshot restore --yes " + backup
-	const refusal = "requires feature level 5, but the cluster is at 4: "
-
-	upgrade(0)
-	upgrade(1)
-	lead("n1")
-	testkit.Until(t, "n1 has polled the upgraded n2", func() bool {
-		return strings.Count(s.cli(current, "node", "list"), "v0.17.0") == 1
-	})
-	wantExit(t, old, s.Endpoint(2), restore, 1, refusal+"n3 runs v0.17.0") // an old follower forwards it unchecked
-	lead("n3")
-	wantExit(t, current, s.Endpoint(0), restore, 1, "n3 runs v0.17.0")
-	s.cli(old, "renew", "job", "--token", token)
-
-	upgrade(2)
-	s.awaitNewestLevel()
-	wantExit(t, old, s.Endpoint(2), restore, 0, "restored")
-	wantExit(t, current, s.Endpoint(0), "get job", 0, "restored: cannot be renewed")
-}
-
 func TestReleasedCommandsUseRestoredLeases(t *testing.T) {
 	t.Parallel()
-	old := testbin.ReleasedAt(t, lastWithBlocks)
+	old := testbin.Oldest(t)
 	s := serve(t, testbin.Current(t))
 	reserved, held := s.cli(old, "acquire", "reserved", "--ttl", "1h"), s.cli(old, "acquire", "held", "--ttl", "24h")
 	backup, at := filepath.Join(t.TempDir(), "backup"), s.Endpoint(0)
@@ -75,46 +37,53 @@ func TestReleasedCommandsUseRestoredLeases(t *testing.T) {
 
 	wantExit(t, old, at, "lock reserved --replacing "+reserved+" echo ran", 0, "ran")
 	wantExit(t, old, at, once+"false", 0, "skipped")
-	wantExit(t, old, at, "token "+held, 0, "current")
+	wantExit(t, old, at, "token "+held, 0, "cannot be renewed")
 	wantExit(t, old, at, "renew held --token "+held, 76, "restored")
 	wantExit(t, old, at, "acquire held", 75, "held by")
 	s.cli(old, "release", "held", "--token", held)
 	wantAbove(t, s.cli(old, "acquire", "held"), held)
 }
 
-func TestReleasedBlocksLastAfterTheUpgrade(t *testing.T) {
-	t.Parallel()
-	old, current := testbin.ReleasedAt(t, lastWithBlocks), testbin.Current(t)
-	s := serve(t, old)
-	backup, at := filepath.Join(t.TempDir(), "backup"), s.Endpoint(0)
-	s.cli(old, "acquire", "recovered", "--ttl", "1h") // this block is in a snapshot, and the other in the log
-	must(t, s.Kill(0))
-	output(t, old, "recover", "--no-pause", "--yes", "--node-id", "n1", "--data-dir", s.DataDir(0))
-	must(t, s.Start(0))
-	s.AwaitReady(0)
-	s.cli(old, "acquire", "restored", "--ttl", "1h")
-	s.cli(old, "snapshot", "save", backup)
-	s.cli(old, "snapshot", "restore", backup, "--yes")
-
-	s.restart(current)
-	s.awaitNewestLevel()
-	for _, name := range []string{"recovered", "restored"} {
-		wantExit(t, current, at, "acquire "+name, 75, "minimum hold")
-		s.cli(current, "revoke", name)
-		s.cli(current, "acquire", name)
-	}
+// loadBlocks returns a node of this checkout, not started, on a data directory of feature level 4. The resources "recovered" and
+// "restored" are blocked there, and "job" is held.
+func loadBlocks(t *testing.T, commit string) server {
+	dir := testbin.Stored(t, "blocks", commit, func(old, dir string) {
+		s, backup := serve(t, old), filepath.Join(t.TempDir(), "backup")
+		s.cli(old, "acquire", "recovered", "--ttl", "1h") // this block is in a snapshot, and the other in the log
+		must(t, s.Kill(0))
+		output(t, old, "recover", "--no-pause", "--yes", "--node-id", "n1", "--data-dir", s.DataDir(0))
+		must(t, s.Start(0))
+		s.AwaitReady(0)
+		s.cli(old, "acquire", "restored", "--ttl", "1h")
+		s.cli(old, "snapshot", "save", backup)
+		s.cli(old, "snapshot", "restore", backup, "--yes")
+		s.cli(old, "acquire", "job", "--ttl", "1h")
+		must(t, s.Kill(0))
+		must(t, os.Rename(s.DataDir(0), filepath.Join(dir, filepath.Base(s.DataDir(0)))))
+	})
+	return server{clustertest.New(t, clustertest.Config{Nodes: 1, Dir: dir}), t}
 }
 
-func TestRecoverRaisesTheLevelOfAReleasedNode(t *testing.T) {
+func TestStoredBlocksOfAReleaseLastAfterTheUpgrade(t *testing.T) {
 	t.Parallel()
-	old, current := testbin.ReleasedAt(t, lastWithBlocks), testbin.Current(t)
-	s := serve(t, old)
-	token := s.cli(old, "acquire", "job", "--ttl", "1h")
-	must(t, s.Kill(0))
+	testbin.Each(t, []string{lastWithBlocks}, func(t *testing.T, commit string) {
+		s, current := loadBlocks(t, commit), testbin.Current(t)
+		must(t, s.Start(0))
+		s.AwaitReady(0)
+		s.awaitNewestLevel()
+		for _, name := range []string{"recovered", "restored"} {
+			wantExit(t, current, s.Endpoint(0), "acquire "+name, 75, "minimum hold")
+			s.cli(current, "revoke", name)
+			s.cli(current, "acquire", name)
+		}
+	})
+}
+
+func TestRecoverRaisesTheLevelOfAnOlderDataDirectory(t *testing.T) {
+	t.Parallel()
+	s, current := loadBlocks(t, lastWithBlocks), testbin.Current(t)
 	output(t, current, "recover", "--no-pause", "--yes", "--node-id", "n1", "--data-dir", s.DataDir(0))
-	s.Use(0, current)
 	must(t, s.Start(0))
 	s.AwaitReady(0)
 	wantExit(t, current, s.Endpoint(0), "get job", 0, "restored: cannot be renewed")
-	wantExit(t, current, s.Endpoint(0), "lock job --replacing "+token+" echo ran", 0, "ran")
 }

@@ -25,7 +25,7 @@ import (
 var Releases = []string{"f211aba", "3592315", "05ffddf", "3a977b4", "705c7e0", "be07ee1", "bc50949", "c39e614", "5a944da", "4281ba7", "d2492c0", "1937033", "ddd7e4d", "053a71c", "2cf3f17", "0c550f8", "27f73b5", "b972c22"}
 
 // OldestCommit is the commit of version.Oldest.
-const OldestCommit = "27f73b5"
+const OldestCommit = "b972c22"
 
 // Supported are the Releases that may run beside this checkout. Tests build no others.
 var Supported = Releases[slices.Index(Releases, OldestCommit):]

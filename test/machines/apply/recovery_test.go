@@ -160,9 +160,17 @@ func TestRehearsalRebuildsABackupInANewDirectory(t *testing.T) {
 	backup := testkit.Path("test/compat/testdata/" + testbin.Latest() + ".backup")
 	production := regexp.MustCompile(`[0-9a-f]{32}`).FindString(c.sh("highwater snapshot inspect " + backup))
 
-	c.apply(done, "--recover", "--from-backup", backup, "--package", c.deb, "--sequence", "orders=200", "--resume")
-	c.wantVoters(three...)
-	c.wantText(c.sh("highwater next orders"), "200")
+	rehearse := func() {
+		c.apply(done, "--recover", "--from-backup", backup, "--package", c.deb, "--sequence", "orders=200", "--resume")
+		c.wantVoters(three...)
+		c.wantText(c.sh("highwater next orders"), "200")
+	}
+	rehearse()
 	c.want("the nodes that run to replace the backup's cluster", c.runningWith("REPLACES="+production), three...)
 	c.changesNothing(done)
+
+	erase := testkit.BlockWith(t, "docs/operate/backups.md", "sh", "rm -r rehearsal")
+	c.sh(strings.NewReplacer("10.9.0.", "10.0.0.", "rehearsal", "cluster").Replace(erase))
+	c.init("n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
+	rehearse()
 }

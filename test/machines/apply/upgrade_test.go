@@ -54,7 +54,7 @@ func TestApplyAdoptsTheFirstDirectoryAndItsMachines(t *testing.T) {
 	c.want("the nodes that accept the revoked key", c.accepting(leaked, three...))
 	c.want("the restarted nodes", c.restartedSince(before))
 
-	c.apply(done, "--package", c.deb, "--raise-feature-level")
+	c.apply(done, "--package", c.deb)
 	c.want("the upgraded nodes", c.upgraded(), three...)
 	c.changesNothing(done, "--package", c.deb)
 }
@@ -101,8 +101,8 @@ func TestClusterThatIsTooOldUpgradesOnlyOnceItIsStopped(t *testing.T) {
 	c.want("the machines with the new binary", c.where("highwater version | grep -F "+version.Number), three...)
 	c.wantText(c.sh("highwater get kept"), token)
 	// An operator who installs the package with apt gets the advice that fits.
-	c.wantText(c.RunOn("n1", "/var/lib/dpkg/info/highwater.postinst configure 0.16.0"), "stop all nodes")
-	c.wantText(c.RunOn("n1", "/var/lib/dpkg/info/highwater.postinst configure 0.17.0"), "one node at a time")
+	c.wantText(c.RunOn("n1", "/var/lib/dpkg/info/highwater.postinst configure 0.17.0"), "stop all nodes")
+	c.wantText(c.RunOn("n1", "/var/lib/dpkg/info/highwater.postinst configure 0.18.0"), "one node at a time")
 	c.wantText(c.apply(undone, "--package", old), "--package: must have "+version.Oldest)
 }
 
@@ -124,10 +124,8 @@ func TestApplyUpgradesACanaryFirstAndRollsBack(t *testing.T) {
 	canary := c.restartedSince(before)
 	c.want("the upgraded nodes", c.upgraded(), canary...)
 	c.want("the machines with the new binary", c.where("highwater version | grep -F "+version.Number), canary...)
-	c.wantText(c.apply(undone, "--package", c.deb), "--raise-feature-level")
-	if upgraded := c.upgraded(); len(upgraded) != 2 {
-		t.Errorf("the upgraded nodes are %v, want all but one, which keeps a rollback possible", upgraded)
-	}
+	c.apply(done, "--package", c.deb) // both releases have the same feature level
+	c.want("the upgraded nodes", c.upgraded(), three...)
 	c.wantText(c.apply(done, "--package", old), "DOWNGRADE")
 	c.want("the upgraded nodes after the rollback", c.upgraded())
 

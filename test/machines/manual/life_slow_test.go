@@ -71,7 +71,7 @@ func (l *life) change(page, heading string) {
 		switch {
 		case strings.HasPrefix(command, "highwater key new"):
 			return command + " >> accepted"
-		case page == upgradingPage && strings.HasPrefix(command, "highwater apply"): // each leaves a node for a later step
+		case page == upgradingPage && strings.Contains(command, "--max-restarts"): // it leaves nodes for the next step
 			return command + "; [ $? = 1 ]"
 		}
 		return command
@@ -132,7 +132,6 @@ func TestClusterLivesThroughEveryChange(t *testing.T) {
 		. cluster/operator.env; publish; await healthy 3; hold`)
 	l.change(changesPage, "Bring back edits from the machines")
 	l.change(upgradingPage, "Nodes")
-	l.must(confirmed("highwater apply --dir cluster --package highwater-linux-amd64.deb --raise-feature-level"))
 	l.must(`for n in n1 n2 n3; do runs_binary $n "$(command -v highwater)"; done`)
 	l.replaceMachine(membershipPage, 1)
 

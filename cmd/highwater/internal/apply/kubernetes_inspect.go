@@ -178,7 +178,7 @@ func (k *Kubernetes) silenceError(pod string, err error) error {
 	case errors.Is(err, kubectl.ErrForbidden):
 		remedy = "This command needs permission to create pods/exec"
 	case errors.Is(err, kubectl.ErrOldImage):
-		remedy = "Use deploy/helm/recover of the image's own release. If the StatefulSet has a newer image, and the pod's files " +
+		remedy = "Use the script deploy/helm/recover in the source of the image's release. If the StatefulSet has a newer image, and the pod's files " +
 			"have not disappeared, delete the pod instead"
 	}
 	return fmt.Errorf("%s runs, and may have the only copy of the data in its memory, but cannot be asked: %w. %s", pod, err, remedy)

@@ -62,10 +62,10 @@ func TestNoNodeStartsBesideOneThatIsTooOld(t *testing.T) {
 		"the start of the last old node without a package": {
 			change: func(w world) { w.runs("n1 n2", current); w.stop("n3"); w.Start = []string{"n3"} },
 		},
-		"no package": {change: func(world) {}, refusal: "n1: it has v0.14.0, which is older than v0.17.0: add --package"},
+		"no package": {change: func(world) {}, refusal: "n1: it has v0.14.0, which is older than v0.18.0: add --package"},
 		"a package that is too old": {
 			change:  func(w world) { w.runs(all, current); w.offerVersion(old) },
-			refusal: "--package: must have v0.17.0 or later, not v0.14.0",
+			refusal: "--package: must have v0.18.0 or later, not v0.14.0",
 		},
 		"a package that cannot be read": {
 			change:  func(w world) { w.offerVersion(old); w.node("n1").check.failure = "--package: truncated" },

@@ -418,7 +418,7 @@ start n1
 start n2
 start n3
 install the package, and start n4
-  version: none -> v0.18.0
+  version: none -> v0.19.0
 caution: no lease can be renewed, and writes that the source lacks are lost
 caution: the machine of n5 must never boot with its data
 caution: the machine of n4=10.0.0.4:8401 must never boot with its data

@@ -18,9 +18,9 @@ type simRelease struct {
 }
 
 var (
-	oldRelease     = &simRelease{"v0.17.0", 4}
-	currentRelease = &simRelease{"v0.18.0", 4}
-	nextRelease    = &simRelease{"v0.19.0", 5}
+	oldRelease     = &simRelease{"v0.18.0", 4}
+	currentRelease = &simRelease{"v0.19.0", 4}
+	nextRelease    = &simRelease{"v0.20.0", 5}
 	simReleases    = []*simRelease{oldRelease, currentRelease, nextRelease}
 	// tooOldRelease cannot check its settings. Only scenarios use it.
 	tooOldRelease = &simRelease{"v0.14.0", 4}

@@ -165,8 +165,18 @@ func TestRunFailsIfANodeComesBackWithAnotherVersion(t *testing.T) {
 	scenario(t, 3, func(s *sim) {
 		request := Request{Package: s.packagePath(oldRelease)}
 		s.machine("n1").pinned = currentRelease
-		s.newRun(request).want("it runs v0.18.0, but the package has v0.17.0", "n1")
+		s.newRun(request).want("it runs v0.19.0, but the package has v0.18.0", "n1")
 		s.finish(request)
+	})
+}
+
+func TestRunFailsWhileTheClusterIsFull(t *testing.T) {
+	scenario(t, 3, func(s *sim) {
+		s.full = "its smallest memory limit is 64 MiB, on n3"
+		s.newRun(Request{}).want("new leases are refused: " + s.full)
+		// A full cluster must not prevent the restarts that can give it more memory.
+		s.newRun(Request{Restart: true}).want(s.full, "n1", "n2", "n3")
+		s.full = ""
 	})
 }
 
@@ -201,7 +211,7 @@ func TestLyingMachineFailsTheRun(t *testing.T) {
 		"n2: its service does not run": func(s *sim, request *Request) {
 			s.machine("n2").hidesProcess, request.Start = true, []string{"n2"}
 		},
-		"n2: it runs v0.18.0, but the package has v0.17.0": func(s *sim, request *Request) {
+		"n2: it runs v0.19.0, but the package has v0.18.0": func(s *sim, request *Request) {
 			s.machine("n2").stop()
 			s.machine("n2").pinned, request.Start, request.Package = currentRelease, []string{"n2"}, s.packagePath(oldRelease)
 		},

@@ -87,9 +87,9 @@ scaled with kubectl, so the list of members counts too.
 {{- end -}}
 {{- end }}
 
-{{/* Takes the name of an image. The result is empty unless its tag names a release before v0.17.0. */}}
+{{/* Takes the name of an image. The result is empty unless its tag names a release before v0.18.0. */}}
 {{- define "highwater.isTooOld" -}}
-{{- if regexMatch ":v?0\\.([1-9]|1[0-6])\\.0($|[-_@])" . }}true{{ end -}}
+{{- if regexMatch ":v?0\\.([1-9]|1[0-7])\\.0($|[-_@])" . }}true{{ end -}}
 {{- end }}
 
 {{/* Empty if recordFormed is off. */}}
@@ -130,7 +130,7 @@ securityContext:
 {{- define "highwater.container" -}}
 {{- $image := printf "%s:%s" .Values.image.repository .Values.image.tag -}}
 {{- if include "highwater.isTooOld" $image -}}
-{{- fail (printf "image.tag must name v0.17.0 or later, not %s. Use an older image with the chart of its own release. If the image is newer than its tag says, give it another tag" .Values.image.tag) -}}
+{{- fail (printf "image.tag must name v0.18.0 or later, not %s. Use an older image with the chart of its own release. If the image is newer than its tag says, give it another tag" .Values.image.tag) -}}
 {{- end -}}
 image: {{ quote $image }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
