@@ -46,7 +46,10 @@ func (db *Database) CheckSwappedTable(t *testing.T, helper Helper) {
 	succeeds("swap/", "with another prefix")
 	testkit.Must(t, fails(namesTable))
 
-	db.exec(t, "DROP PROCEDURE fence.check_tables")
+	db.exec(t, "DROP TABLE swapped")
+	testkit.Must(t, fails("earlier database of this name"))
+
+	db.exec(t, "CREATE TABLE swapped (name VARCHAR(64)); DROP PROCEDURE fence.check_tables")
 	testkit.Must(t, fails(`may not call it; run "highwater fence install"`))
 	install()
 	succeeds("swapped/", "after the repair")
