@@ -406,8 +406,8 @@ func TestInstallIsRefused(t *testing.T) {
 	})
 	t.Run("over a newer one", func(t *testing.T) {
 		d := guarded(t)
-		d.exec("update fence.settings set version = 10")
-		if _, err := postgres.Install(ctx, d.admin, guards[0]); err == nil || !strings.Contains(err.Error(), "version 10") {
+		d.exec("update fence.settings set version = 99")
+		if _, err := postgres.Install(ctx, d.admin, guards[0]); err == nil || !strings.Contains(err.Error(), "version 99") {
 			t.Error(err)
 		}
 		d.wantSound(fence.LevelEnforced)
