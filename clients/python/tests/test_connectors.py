@@ -1,5 +1,6 @@
 """MariaDB's and MySQL's own connectors give the same results as other drivers. python_test.go provides the database."""
 
+import subprocess
 import unittest
 import uuid
 from collections.abc import Callable, Iterable
@@ -11,13 +12,14 @@ from typing import Any
 import mariadb
 import mysql.connector
 import sqlalchemy
+from django.db import connections
 from sqlalchemy.orm import Session
 
 import highwater
 import highwater.testing
 from test_eviction import succeed
-from test_fenced import CONNECT, MYSQL, MYSQLCLIENT
-from writers import Writer, client, dbapi
+from test_fenced import CONNECT, MYSQL
+from writers import Writer, client, dbapi, django, mysqlclient
 
 OPTIONS = {"unix_socket": MYSQL, "user": "root", "database": "shop"}
 MARIADB = partial(mariadb.connect, **OPTIONS)
@@ -171,14 +173,32 @@ class Connectors(unittest.TestCase):
             self.assertTrue(connection.auto_reconnect)
 
     def test_a_reconnection_at_the_end_of_a_block_is_no_commit(self) -> None:
-        for connect in CONNECT["mysql"], MYSQLCLIENT:
-            with self.subTest(connect), ExitStack() as stack:
-                writer = dbapi(stack, "mysql", connect)
-                writer.target.commit()
+        for helper in dbapi, mysqlclient, django:
+            with self.subTest(helper), ExitStack() as stack:
+                writer = helper(stack, "mysql")
+                writer.execute("COMMIT")  # so that a new session's count of commits differs
+                connection = writer.target or connections["mysql"].connection
                 with self.assertRaises(highwater.OutcomeUnknown), writer.fenced(writer.take_over()):
                     writer.pay(1)
-                    end_session(writer.target.thread_id())
-                    with suppress(writer.target.OperationalError):  # mysqlclient reconnects only at the second attempt
-                        writer.target.ping(True)
-                    writer.target.ping(True)
+                    end_session(connection.thread_id())
+                    with suppress(connection.OperationalError):  # mysqlclient reconnects only at the second attempt
+                        connection.ping(True)
+                    connection.ping(True)
                 self.assertEqual(writer.committed(), [])
+
+    def test_a_table_of_an_earlier_database_is_explained(self) -> None:
+        name = f"test_{uuid.uuid4().hex}"
+        admin = dbapi(self.enterContext(ExitStack()), "mysql")
+        fence = partial(subprocess.run, check=True, capture_output=True)
+        table = f"mysql://root@/{name}?socket={MYSQL}", "--table", "jobs"
+        for sql in f"CREATE DATABASE {name}", f"CREATE TABLE {name}.jobs (id int)":
+            admin.execute(sql)
+        fence(["highwater", "fence", "install", *table, "--resource", f"'{name}/' || id"])
+        self.addCleanup(fence, ["highwater", "fence", "uninstall", *table])
+        for sql in f"DROP DATABASE {name}", f"CREATE DATABASE {name}":
+            admin.execute(sql)
+        with closing(MARIADB(database=name)) as connection:
+            with self.assertRaisesRegex(mariadb.Error, f"uninstall --table {name}.jobs") as caught:
+                with highwater.dbapi.fenced(connection, client.take_over(f"{name}/1")):
+                    pass
+        self.assertIn("an earlier database of this name", caught.exception.__notes__[0])

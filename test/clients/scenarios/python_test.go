@@ -39,7 +39,8 @@ func TestPythonHoldsLeasesAndFencesWrites(t *testing.T) {
 	unittest(t, env, "test_client", "test_errors", "test_scopes", "test_fenced", "test_outcomes", "test_eviction")
 	unittest(t, env, andInFull(t, "test_current_reads test_sealing test_increments.Increments test_rollbacks",
 		"test_increments.OtherLevels")...)
-	unittest(t, env, testkit.ByTier(t, "", "test_connectors.Connectors.test_an_evicted_holder_is_told", "test_connectors"))
+	regressions := []string{"test_connectors", "-k", "evicted_holder", "-k", "reconnection"}
+	unittest(t, env, testkit.ByTier(t, regressions, regressions, []string{"test_connectors"})...)
 	run(t, env, python, testkit.Path("clients/python/tests/django_suite.py"))
 }
 

@@ -52,8 +52,6 @@ def _on_mysqldb(driver: Any, guard: Guard) -> Iterator[None]:
 
     with _before_each_call(driver, "query", check):
         yield
-    if not drivers.is_closed(driver):
-        check()  # the counters of a new session could pass for a commit
 
 
 @contextmanager
