@@ -1,6 +1,7 @@
 """An application keeps its behaviour when it adds LeasedTask. lostjobs_test.go checks that no job is lost."""
 
 import pickle
+import queue
 import unittest
 from typing import TYPE_CHECKING
 from unittest import mock
@@ -110,6 +111,30 @@ class Tasks(unittest.TestCase):
         ):
             task.delay([1, 2, 3]).get(timeout=180, interval=0.01)
         self.assertEqual(found, [[3, 2, 1]] * 2)
+
+    def test_an_immutable_errback_is_postponed_unless_the_job_itself_calls_it(self):
+        def clean_up(order, reason):
+            ran.put((order, reason))
+
+        def fail():
+            with self.assertRaises(highwater.LeaseHeld):
+                errback(1, reason="failed")
+            raise OSError("the disk is full")
+
+        def release(_):
+            client.revoke("orders/1")
+
+        ran, client = queue.Queue(), highwater.testing.Client()
+        errback = self.app.task(clean_up, base=LeasedTask, client=client, resource="orders/{order}", shared=False)
+        task = self.app.task(fail, shared=False)
+        client.take_over("orders/1")
+        with (
+            mock.patch("highwater.celery._job.delay", release),
+            start_worker(self.app, perform_ping_check=False, shutdown_timeout=180),
+        ):
+            job = task.apply_async(link_error=errback.si(1, reason="failed"))
+            self.assertRaisesRegex(OSError, "the disk is full", job.get, timeout=180, interval=0.01)
+            self.assertEqual(ran.get(timeout=180), (1, "failed"))
 
     def test_each_record_describes_itself(self):
         task = self.task(lambda task, ids: None)

@@ -5,6 +5,7 @@ the job, which may hold the same resource.
 """
 
 import copy
+import traceback
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
@@ -32,6 +33,8 @@ class Errback:
         except Exception as error:
             run.check_repeat(error, 0, f"the errback {task.name}")
         job = self.signature.replace(args, kwargs)
+        if job.immutable:
+            return job.apply_async()
         fields = {
             name: value for name, value in vars(self.request).items()
             if not name.startswith("_") and name not in ("properties", "highwater_job")
@@ -44,12 +47,16 @@ class Errback:
 
 
 def of_call(task: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Errback | None:
-    """Return the errback that a direct call runs. Its arguments begin with the request that lists it."""
-    if len(args) < 3 or not isinstance(args[0], Context) or args[0].is_eager:
-        return None
-    for each in map(task.app.signature, args[0].errbacks or ()):
-        if (each.task, tuple(each.args), each.kwargs) == (task.name, args[3:], kwargs):
-            return Errback(each, *args[:3])
+    """Return the errback that a direct call runs.
+
+    An immutable signature gets nothing of the failure, so only the stack tells Celery's call from the application's.
+    """
+    for frame, _ in traceback.walk_stack(None):
+        if frame.f_code.co_name == "_call_task_errbacks":
+            signature, *failure = (frame.f_locals[name] for name in ("errback", "request", "exc", "traceback"))
+            own_args = args if signature.immutable else args[len(failure):]
+            is_called = (signature.task, tuple(signature.args), signature.kwargs) == (task.name, own_args, kwargs)
+            return Errback(signature, *failure) if is_called and not failure[0].is_eager else None
     return None
 
 
