@@ -16,6 +16,7 @@ from celery.app.task import X_DEATH_HEADERS
 from celery.contrib.testing.worker import start_worker
 from celery.worker.state import revoked
 from kombu import Exchange, Producer, Queue
+from kombu.common import Broadcast
 
 import highwater.testing
 from highwater.celery import LeasedTask
@@ -138,3 +139,28 @@ class Messages(unittest.TestCase):
         if QUORUM:  # or a postponed job would keep the worker from prefetching another
             awaited = {name for name, job in jobs.items() if job not in delayed}
             self.assertEqual(awaited, {"exchange", "exchange_type", "a key that ends with another queue's"})
+
+    @unittest.skipUnless(os.environ["BROKER"].startswith("amqp") and not QUORUM, "it needs RabbitMQ's classic queues")
+    def test_a_postponed_broadcast_reaches_no_other_worker_again(self):
+        def flush():
+            ran.set()
+
+        def release(_):
+            client.revoke("cache")
+            return 1
+
+        ran, client, name = threading.Event(), highwater.testing.Client(), uuid()
+        site = Celery(broker=os.environ["BROKER"], set_as_current=False)
+        site.conf.task_queues = [Broadcast(name)]
+        task = site.task(flush, base=LeasedTask, client=client, resource="cache", shared=False)
+        client.take_over("cache")
+        with (
+            mock.patch("highwater.celery._job.delay", release),
+            start_worker(site, perform_ping_check=False, shutdown_timeout=180),
+            site.connection() as connection,
+        ):
+            other = Broadcast(name)(connection)
+            other.declare()
+            task.apply_async(queue=name)
+            self.assertTrue(ran.wait(90))
+            self.assertEqual(other.purge(), 1)

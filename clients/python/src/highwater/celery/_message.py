@@ -57,6 +57,9 @@ class Message:
             if countdown:
                 countdown = max(countdown, 1)  # the least that native delayed delivery takes
                 options["exchange"], options["routing_key"] = self._delayed_route(app, int(countdown))
+            if options["exchange"] == self.exchange and _is_one_fanout(options["declare"]):
+                # The exchange would give the other queues a further copy, and each of those could be postponed too.
+                options["exchange"], options["routing_key"] = "", options["declare"][0].name
         if countdown:
             headers["eta"] = (datetime.now(UTC) + timedelta(seconds=countdown)).isoformat()
         try:
@@ -89,6 +92,10 @@ class Message:
             if reached == [self.exchange] or len(reached) == 1 and _DELAY_IN_A_KEY.match(self.routing_key):
                 return level_name(MAX_LEVEL), key
         return self.exchange, self.routing_key
+
+
+def _is_one_fanout(queues: list[Any]) -> bool:
+    return len(queues) == 1 and getattr(queues[0].exchange, "type", None) == "fanout"
 
 
 def _matches(topic: str, key: str) -> bool:
