@@ -243,6 +243,15 @@ scenario("typeorm", "a hook can save an entity after the commit", async (s) => {
   await s.expect("notes", [1]);
 });
 
+scenario("typeorm", "a data source whose manager is in a transaction is refused", async ({ open, lease }) => {
+  const { db, fenced } = await open({ max: 2 });
+  // typeorm-transactional gives the data source this manager inside a @Transactional() method.
+  await db.transaction((manager) => assert.rejects(
+    fenced(Object.create(db, { manager: { value: manager } }), lease, assert.fail),
+    { name: "BadRequest", message: /^db must not be in a transaction/ },
+  ));
+});
+
 scenario("typeorm", "a query runner that lacks its depth, or keeps its connection, is refused", async ({ db, fenced, lease }) => {
   const changed = (change) => ({ options: db.options, createQueryRunner: () => change(db.createQueryRunner()) });
   function withoutDepth(runner) {
