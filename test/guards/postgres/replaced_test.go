@@ -103,6 +103,50 @@ func TestTableThatIsRebuiltInAnotherSchemaIsNoticed(t *testing.T) {
 	wantText(t, d.app().fails(claim, "TF005").Message, "a.invoices is gone")
 }
 
+func TestMovedTableIsNoDroppedTenant(t *testing.T) {
+	t.Parallel()
+	const claim = "select fence.enter('a/invoices/1', 42)"
+	const move = "create schema moved; alter table a.invoices set schema moved; drop schema a; drop table moved.invoices; "
+	const fill = "; insert into moved.invoices values ('a', '1')"
+	for _, rebuild := range []string{
+		"create table moved.invoices (tenant text, id text)" + fill,
+		`create table moved.invoices (tenant text, id text) partition by list (id);
+			create table moved.rest partition of moved.invoices default` + fill,
+	} {
+		d := owned(t)
+		d.install(t, d.addTenant("a"))
+		d.install(t, d.addTenant("b"))
+		d.exec(move + rebuild)
+		wantText(t, d.app().fails(claim, "TF005").Message, "a.invoices is gone")
+		d.exec("update fence.protected set rel = 4000000000, root = 4000000000 where relname = 'a.invoices'") // as if restored
+		wantText(t, d.app().fails(claim, "TF005").Message, "a.invoices is gone")
+		d.install(t, postgres.InstallOptions{Table: "moved.invoices", Resource: "tenant || '/invoices/' || id"})
+		d.app().ok(claim)
+	}
+
+	d := owned(t)
+	d.install(t, guards[0]) // the same name, but another prefix
+	d.install(t, d.addTenant("a"))
+	d.exec(move + "create table moved.bills (tenant text, id text)")
+	wantText(t, d.app().fails(claim, "TF005").Message, "a.invoices is gone")
+}
+
+func TestRenamedTenantKeepsItsGuardWhenItsNameIsReused(t *testing.T) {
+	t.Parallel()
+	d := owned(t)
+	d.install(t, d.addTenant("a"))
+	d.exec("alter schema a rename to b; grant usage on schema b to app; grant all on b.invoices to app")
+	tenant := d.addTenant("a")
+	d.install(t, tenant)
+	d.app().fails("insert into b.invoices values ('b', '1')", "TF002")
+
+	d.exec("drop schema b cascade; create schema archive; alter table a.invoices set schema archive")
+	d.exec("create table a.invoices (like archive.invoices)")
+	d.install(t, tenant) // a swap, which takes the guard off the original
+	d.exec("drop table archive.invoices")
+	d.app().ok("select fence.enter('a/invoices/1', 42)")
+}
+
 func TestUpgradeRefusesATableThatLostItsGuardEarlier(t *testing.T) {
 	t.Parallel()
 	const lastWithoutTheCheck = "27f73b5"
