@@ -16,7 +16,7 @@
 // [Client.Hold] renews a lease in the background, and [Client.HoldSession] keeps many with one heartbeat.
 // With a Limit in the request, either holds one slot of a pool. [Client.Election] elects a leader, and
 // [Client.Allocator] hands out unique numbers. The other methods each make one API call. Package clienttest provides a
-// client for tests.
+// client for tests, and the directory examples/go-client has a runnable example of each main call.
 //
 // A guard rejects the previous holder only after it has seen the new token. So either read inside a fenced
 // transaction, or set Seal, which commits the token before Hold returns.
