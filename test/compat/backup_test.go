@@ -15,14 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-// TestReleasedBackupRestores needs no git history. Each release wrote its file on a node with --token-floor 5000:
-//
-//	highwater acquire held --ttl 24h --holder worker
-//	highwater acquire revoked --holder worker && highwater revoke revoked --reason stuck
-//	highwater acquire session --holder worker --session $(highwater session create --ttl 24h --holder worker)
-//	highwater next numbers --count 500
-//	highwater sequence start orders 100 && highwater next orders
-//	highwater snapshot save COMMIT.backup
+// TestReleasedBackupRestores needs no git history. Each release wrote its file with the commands in scripts/record-releases.
 //
 // level5.backup is from feature level 5. Before the last command, its node finished a recovery, which made those leases
 // restored, and granted session-2 on a new session.

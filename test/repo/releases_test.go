@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
+	"github.com/highwater/highwater/internal/version"
 )
 
 // Users of package kube get the client that it requires. A pseudo-version resolves in a repository without tags.
@@ -58,5 +59,40 @@ func TestTagReleasesCreatesOnlyMissingTags(t *testing.T) {
 	wantTag("kube/"+testbin.VersionOf(t, testbin.Latest()), testbin.Latest())
 	if git("tag", "--list", "kube/v0.1.0") != "" {
 		t.Error("kube/v0.1.0 exists, want no tag for a release without that module")
+	}
+}
+
+func TestStartNextVersionMarksTheReleaseAndRaisesTheVersion(t *testing.T) {
+	testkit.SkipIfShort(t, "copies the repository")
+	clone := t.TempDir()
+	sh := func(script string) string {
+		t.Helper()
+		cmd := exec.Command("bash", "-ec", script, testkit.Path("."))
+		cmd.Dir = clone
+		return strings.TrimSpace(testkit.Run(t, cmd))
+	}
+	// Recording needs every server, and has the tests that open its files.
+	commit := sh(`git -C "$0" ls-files -z -co --exclude-standard | tar -C "$0" -c --null --ignore-failed-read -T - | tar -x
+		echo 'echo "$1" > recorded' > scripts/record-releases
+		git init -q; git add .; git -c user.name=test -c user.email=test@example.com commit -qm release; git rev-parse HEAD`)[:7]
+
+	if got := sh("! scripts/start-next-version " + version.Number + " 2>&1; git status --porcelain"); !strings.HasSuffix(got, "not "+version.Number) {
+		t.Errorf("with the current version, the script printed %q, want a refusal and no change", got)
+	}
+	sh("scripts/start-next-version v99.0.0")
+	for file, want := range map[string]string{
+		"recorded":                            commit,
+		"CHANGELOG.md":                        "## v99.0.0\n\nNot released yet.\n\n## " + version.Number + "\n\nReleased as commit " + commit,
+		"docs/operate/upgrading.md":           "| " + version.Number + " | " + commit + " |",
+		"internal/testkit/testbin/testbin.go": `"` + testbin.Latest() + `", "` + commit + `"}`,
+		"kube/go.mod":                         "-" + commit,
+	} {
+		if !strings.Contains(sh("cat "+file), want) {
+			t.Errorf("%s lacks %q", file, want)
+		}
+	}
+	packages := "clients/java clients/python/pyproject.toml clients/typescript/package*.json deploy examples/spring-billing internal/version"
+	if left := sh("git grep -F " + version.Number[1:] + " -- " + packages + " || true"); left != "" {
+		t.Errorf("these lines keep the released version:\n%s", left)
 	}
 }
