@@ -1,4 +1,5 @@
-# The README's commands, go vet, govulncheck, CI's part of two stages, the PostgreSQL guard and the Python client's transactions.
+# The README's commands, the Go linters, govulncheck, CI's part of two stages, the PostgreSQL guard, the Python client's
+# transactions, and the unit tests of the Java and TypeScript clients.
 # CONTRIBUTING.md describes the other tests.
 name: Test
 
@@ -24,7 +25,7 @@ jobs:
           check-latest: true
       - run: go run ./examples/invoice-worker
       - run: go test -short ./...
-      - run: go vet ./...
+      - run: make lint
       - run: go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./...
 
   raft:
@@ -90,4 +91,37 @@ jobs:
         run: |
           runuser -u tester -- go -C test test -v -timeout 40m ./clients/scenarios \
             -run 'PythonHolds|PythonTransactions|PythonRandom|FencedBlocks/python' | tee /tmp/log
+          grep -q -e '--- PASS' /tmp/log && ! grep -e '--- SKIP' /tmp/log
+
+  java:
+    runs-on: ubuntu-latest
+    container: maven:3.10-eclipse-temurin-25
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: scripts/check-java
+
+  typescript:
+    runs-on: ubuntu-latest
+    container:
+      image: node:26-bookworm
+      options: --init
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE" # the container's user does not own it
+      - uses: actions/setup-go@v6
+        with:
+          go-version: 1.27.x
+          check-latest: true
+      - run: clients/typescript/scripts/install --ci
+      - name: Run the tests that need no database, and fail if a test is skipped
+        shell: bash # with pipefail
+        run: |
+          go -C test test -v ./clients/scenarios \
+            -run 'TypeScriptHolds/^(client|retries|overload|events|tls|waits|network|testing|patterns)$' | tee /tmp/log
           grep -q -e '--- PASS' /tmp/log && ! grep -e '--- SKIP' /tmp/log

@@ -10,8 +10,6 @@ unchanged() {
 }
 
 generate
-unformatted=$(files '*.go' | xargs gofmt -l)
-[ -z "$unformatted" ] || fail "not formatted by gofmt: $unformatted"
 
 # One module is generated, and one only pins versions. Stage bench lints its own, because that needs etcd's libraries.
 # Kubernetes's libraries take as long to analyse as everything else, so CI lints their users only after a change.
@@ -19,7 +17,7 @@ for module in . $(files '*/go.mod' ':!test/clients/generated' ':!test/kubernetes
   if $ci && grep -q k8s.io/ "$module/go.mod" && unchanged "$module"; then
     echo "$module is unchanged, and not linted"
   else
-    lint_module "$module"
+    scripts/lint-go "$module"
   fi
 done
 

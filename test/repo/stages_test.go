@@ -155,6 +155,7 @@ case "$*" in
   *" vet "*) echo "vetted $2" ;;
 esac`)
 	s.write("test/lint/stage.sh", testkit.Read(t, "test/lint/stage.sh"))
+	s.write("scripts/lint-go", testkit.Read(t, "scripts/lint-go"))
 	s.write("scripts/new", "#!/bin/sh\n")
 	s.write("kube/go.mod", "require github.com/highwater/highwater v0.1.0\nrequire k8s.io/api v0.37.0\n")
 	s.write("internal/testkit/testbin/testbin.go", `var Releases = []string{"f211aba", "latest"}`+"\n")

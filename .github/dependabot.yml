@@ -1,0 +1,43 @@
+# One grouped pull request a month for each ecosystem. Python's lock files have their own commands, in their first lines.
+version: 2
+updates:
+  - package-ecosystem: gomod
+    directories:
+      - /
+      - /kube
+      - /examples/controller
+      - /examples/gocron
+      - /test
+      - /test/bench
+      - /test/guards/orms
+      - /test/kubernetes
+      - /test/kubernetes/chart
+      - /test/kubernetes/kube
+    schedule: {interval: monthly}
+    groups:
+      go: {patterns: ["*"]}
+    ignore:
+      # raft v1.8.0 needs a go-metrics that lacks the package compat, which raft-boltdb imports.
+      - {dependency-name: github.com/hashicorp/raft, versions: ["> 1.7.3"]}
+      - {dependency-name: github.com/hashicorp/go-metrics, versions: [">= 0.7.0"]}
+      - {dependency-name: github.com/highwater/highwater*} # scripts/start-next-version sets these
+
+  - package-ecosystem: npm
+    directories: [/clients/typescript, /clients/typescript/tools/*]
+    schedule: {interval: monthly}
+    groups:
+      npm: {patterns: ["*"]}
+
+  - package-ecosystem: maven
+    directories: [/clients/java, /examples/spring-billing]
+    schedule: {interval: monthly}
+    groups:
+      maven: {patterns: ["*"]}
+    ignore:
+      - {dependency-name: "io.github.highwater:*"}
+
+  - package-ecosystem: github-actions
+    directory: /
+    schedule: {interval: monthly}
+    groups:
+      actions: {patterns: ["*"]}
