@@ -126,7 +126,8 @@ func (t sealTarget) failure(cause error) error {
 	if stale, ok := errors.AsType[*fence.StaleTokenError](cause); ok && stale.HighWater == 0 {
 		remedy = "check that the proxy's --authority is the cluster in --endpoints"
 	} else if errors.Is(cause, fence.ErrFenced) {
-		remedy = "to see whether this cluster issued the mark, run highwater fence status TARGET with --endpoints"
+		remedy = "to see whether this cluster issued the mark, run highwater fence status TARGET with --endpoints; " +
+			"the tokens of highwater dev are below those of a real cluster"
 	}
 	return hint.With(fmt.Errorf("%s: %v", t.target, cause), "%s", t.target.Complete(remedy))
 }

@@ -117,7 +117,7 @@ func testLockSeals(t *testing.T, endpoint string) {
 			_, err := c.guardedDir().Raise(c.Context(), c.name, lease.MaxToken)
 			c.must(err)
 			c.exits(c.sh("highwater lock $NAME --ttl 1h --wait 1h --seal file:d true 2>errors"), exitFailed)
-			c.matches("errors", `cannot seal NAME: file:d: .*stale.*\nhint: .*fence status file:d`)
+			c.matches("errors", `cannot seal NAME: file:d: .*stale.*\nhint: .*fence status file:d.*highwater dev`)
 			c.acquire(0)
 		},
 	})
