@@ -299,6 +299,23 @@ func TestRepeatedCommandDoesNotReuseAStartAfterASecondDisaster(t *testing.T) {
 	}
 }
 
+func TestUnusableRescueDirStopsOnlyARecoveryFromMemory(t *testing.T) {
+	disaster(t, 3, vanishedFiles, func(s *sim, command Request) {
+		dir := filepath.Join(s.dir, rescuedDir)
+		testkit.Must(t, os.WriteFile(dir, nil, 0o600))
+		r := s.newRun(command).on("stop", func() { t.Error("apply has stopped a node whose memory is not saved") })
+		if o := r.says("cannot save a backup in " + dir); strings.Contains(o.text, "give up") {
+			t.Errorf("the error advises giving up data: %s", o.text)
+		}
+		testkit.Must(t, os.Remove(dir))
+		s.newRun(command).says("")
+	})
+	disaster(t, 3, emptyMajority, func(s *sim, command Request) {
+		testkit.Must(t, os.WriteFile(filepath.Join(s.dir, rescuedDir), nil, 0o600))
+		s.newRun(command).says("")
+	})
+}
+
 func TestOnlyLostPermitsAnotherSurvivor(t *testing.T) {
 	disaster(t, 5, "the survivors lag", func(s *sim, command Request) {
 		s.newRun(command).on("recovers n2", func() { s.lose(s.machine("n2")) }).says("n2")
