@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strings"
 	"time"
 )
@@ -55,8 +56,20 @@ type Client struct {
 
 type object = map[string]any
 
+// pinnedFlags has, for each verb, kubectl's own defaults of the flags that decide which objects a call sees, and whether
+// and how it changes them. A kuberc can set other defaults. It stays in force, because it can also restrict credential plugins.
+var pinnedFlags = map[string][]string{
+	"get":    {"--all-namespaces=false", "--selector=", "--field-selector=", "--watch=false"},
+	"create": {"--dry-run=none", "--selector=", "--edit=false"},
+	"apply":  {"--dry-run=none", "--selector=", "--prune=false"},
+	"patch":  {"--dry-run=none"},
+	"delete": {"--dry-run=none", "--force=false", "--now=false", "--grace-period=-1"},
+	"exec":   {"--tty=false"},
+}
+
+// command takes the verb as the first argument.
 func (c Client) command(ctx context.Context, args ...string) *exec.Cmd {
-	command := exec.CommandContext(ctx, "kubectl", append([]string{"--namespace", c.Namespace}, args...)...)
+	command := exec.CommandContext(ctx, "kubectl", slices.Concat([]string{"--namespace", c.Namespace}, args[:1], pinnedFlags[args[0]], args[1:])...)
 	command.WaitDelay = time.Second // a credential plugin can keep the pipes open
 	return command
 }

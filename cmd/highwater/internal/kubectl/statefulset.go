@@ -120,7 +120,8 @@ func (c Client) Update(ctx context.Context, from StatefulSet, change Change) (St
 		return from, err
 	}
 	var raw rawStatefulSet
-	if err := c.call(ctx, &raw, nil, "patch", "statefulset", c.Name, "--field-manager", fieldManager, "--patch", string(patch)); err != nil {
+	err = c.call(ctx, &raw, nil, "patch", "statefulset", c.Name, "--type=strategic", "--field-manager", fieldManager, "--patch", string(patch))
+	if err != nil {
 		return from, err
 	}
 	return c.read(raw)
