@@ -175,11 +175,10 @@ func isPermanent(err error) bool {
 func (k *Kubernetes) silenceError(pod string, err error) error {
 	remedy := "Correct that. If its machine is lost, make sure that it stays off, and delete the Node " + k.found.Pods[pod].Machine
 	switch {
-	case errors.Is(err, kubectl.ErrForbidden):
-		remedy = "This command needs permission to create pods/exec"
+	case errors.Is(err, kubectl.ErrForbidden): // the API server names the missing permission
+		return fmt.Errorf("%s cannot be asked: %w", pod, err)
 	case errors.Is(err, kubectl.ErrOldImage):
-		remedy = "Use the script deploy/helm/recover in the source of the image's release. If the StatefulSet has a newer image, and the pod's files " +
-			"have not disappeared, delete the pod instead"
+		remedy = "See Recover pods with an older image in " + kubernetesManual
 	}
 	return fmt.Errorf("%s runs, and may have the only copy of the data in its memory, but cannot be asked: %w. %s", pod, err, remedy)
 }
