@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -109,7 +108,7 @@ func (k *Kubernetes) readSource(ctx context.Context) (err error) {
 	default:
 		var content []byte
 		k.progress("reading " + name)
-		if content, err = k.inWorker(ctx, claim, nil, "recover-volumes", "read", path.Join(kubectl.BackupDir, file)); err == nil {
+		if content, err = k.readFromClaim(ctx, claim, file); err == nil {
 			f.backup, err = k.verifyBackup(name, content)
 		}
 	}

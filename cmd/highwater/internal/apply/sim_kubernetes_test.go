@@ -355,6 +355,10 @@ func (n *simNamespace) Exec(ctx context.Context, name string, _ time.Duration, i
 	return output, err
 }
 
+func (n *simNamespace) ReadFile(ctx context.Context, name string, limit time.Duration, path string) ([]byte, error) {
+	return n.Exec(ctx, name, limit, nil, "recover-volumes", "read", path)
+}
+
 // execute is what highwater does in a pod.
 func (n *simNamespace) execute(pod *simPod, claim *simClaim, input []byte, args []string) ([]byte, error) {
 	m, has := claim.node, func(flag string) bool { return slices.Contains(args, flag) }

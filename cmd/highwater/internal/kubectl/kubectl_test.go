@@ -1,6 +1,7 @@
 package kubectl
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -9,7 +10,9 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"os/exec"
+	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/highwater/highwater/internal/testkit"
 )
@@ -35,6 +38,31 @@ func TestOnlyACommandThatHasRunFailsWithAnExitError(t *testing.T) {
 		if ran != c.ran || c.kind != nil && !errors.Is(err, c.kind) || c.kind == nil && errors.Unwrap(err) != nil {
 			t.Errorf("explain(%q) = %#v, want the kind %v, and an ExitError: %t", c.stderr, err, c.kind, c.ran)
 		}
+	}
+}
+
+func TestSenderOfAFileExitsOnlyAfterAllOfItHasArrived(t *testing.T) {
+	for _, content := range []string{"", "a backup"} {
+		synctest.Test(t, func(t *testing.T) {
+			input, stdin := io.Pipe()
+			d := &download{stdin: stdin}
+			d.stderr.WriteString("Warning: of kubectl\n")
+			var inTransit bytes.Buffer
+			exited := make(chan error, 1)
+			go func() {
+				exited <- SendFile(strings.NewReader(content), input, &inTransit, downloadStream{d, &d.stderr})
+			}()
+			for synctest.Wait(); inTransit.Len() > 0; synctest.Wait() {
+				if len(exited) > 0 {
+					t.Fatalf("SendFile has returned with %d bytes in transit, want it to wait", inTransit.Len())
+				}
+				_, err := downloadStream{d, &d.stdout}.Write(inTransit.Next(1))
+				testkit.Must(t, err)
+			}
+			if err := <-exited; err != nil || d.stdout.String() != content {
+				t.Errorf("SendFile sent %q and returned %v, want %q", &d.stdout, err, content)
+			}
+		})
 	}
 }
 

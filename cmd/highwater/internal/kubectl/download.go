@@ -1,0 +1,73 @@
+package kubectl
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"sync"
+	"time"
+)
+
+// kubectl exec can drop the output that is still on its way when the process in the pod exits. So the process that sends a
+// file reports the length on stderr, and exits only when its input ends, which the receiver causes once it has that much.
+
+const lengthLine = "sent %d bytes\n"
+
+// SendFile is the end of [Client.ReadFile] in the pod.
+func SendFile(file, stdin io.Reader, stdout, stderr io.Writer) error {
+	length, err := io.Copy(stdout, file)
+	if err != nil {
+		return err
+	}
+	if _, err := fmt.Fprintf(stderr, lengthLine, length); err != nil {
+		return err
+	}
+	_, err = io.Copy(io.Discard, stdin)
+	return err
+}
+
+// ReadFile returns a file of a pod. The caller must verify it, because the image of v0.18.0 exits without waiting.
+func (c Client) ReadFile(ctx context.Context, pod string, limit time.Duration, path string) (_ []byte, err error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, errNoResponse)
+	defer cancel()
+	command := c.command(ctx, execArgs(pod, true, "recover-volumes", "read", path)...)
+	d := new(download)
+	if d.stdin, err = command.StdinPipe(); err != nil {
+		return nil, err
+	}
+	command.Stdout, command.Stderr = downloadStream{d, &d.stdout}, downloadStream{d, &d.stderr}
+	if err := command.Run(); err != nil {
+		return nil, explain("exec", cmp.Or(context.Cause(ctx), err), d.stderr.String())
+	}
+	return d.stdout.Bytes(), nil
+}
+
+// download has the streams of one [SendFile].
+type download struct {
+	mu             sync.Mutex
+	stdin          io.Closer
+	stdout, stderr bytes.Buffer
+}
+
+// isComplete skips the other lines of stderr, which are kubectl's warnings.
+func (d *download) isComplete() bool {
+	return bytes.Contains(d.stderr.Bytes(), fmt.Appendf(nil, lengthLine, d.stdout.Len()))
+}
+
+// downloadStream collects stdout or stderr, either of which can be the last to arrive.
+type downloadStream struct {
+	*download
+	buffer *bytes.Buffer
+}
+
+func (s downloadStream) Write(p []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.buffer.Write(p)
+	if s.isComplete() {
+		_ = s.stdin.Close() // a further warning closes it again
+	}
+	return len(p), nil
+}
