@@ -152,7 +152,7 @@ func (k *Kubernetes) startNewCluster(ctx context.Context) error {
 		}
 	}
 	if err := k.awaitNewCluster(ctx); err != nil {
-		return err
+		return k.explainWait(ctx, err)
 	}
 	_, err := c.await(ctx, min(time.Minute, f.Wait), func() bool {
 		return c.serves(c.current.Leader) && len(votersOf(c.current)) >= min(2, k.replicas)
@@ -172,7 +172,8 @@ func (k *Kubernetes) startOthers(ctx context.Context) error {
 		return err
 	} else if !done {
 		id := k.pods()[slices.IndexFunc(k.pods(), lags)].id
-		return fmt.Errorf("the cluster is recovered, but %s does not serve: %s. Read its log", id, c.whyNotServing(id))
+		unexplained := fmt.Errorf("%s does not serve: %s. Read its log", id, c.whyNotServing(id))
+		return fmt.Errorf("the cluster is recovered, but %w", k.explainWait(ctx, unexplained))
 	}
 	if !c.grants() {
 		return fmt.Errorf("the cluster is recovered, but grants nothing, because %s is paused", strings.Join(c.paused(), ", "))

@@ -37,13 +37,14 @@ type simSet struct {
 	claims   map[string]*simClaim
 	replaced []string // the ConfigMap
 
-	quota       int // of pods
+	lostMachine string // whose Node is deleted
+	quota       int    // of pods
 	forbidsExec bool
 	syncedAt    time.Time
 }
 
 type simPod struct {
-	claim, machine   string
+	claim, machine   string // machine is "" until it is scheduled
 	worker           bool
 	startsAt, goneAt time.Time // goneAt is zero until it is deleted
 	ranAt            time.Time
@@ -54,6 +55,7 @@ type simClaim struct {
 	node          *simMachine // nil for the claim with backups
 	bound         bool
 	deleted, lost bool
+	localTo       string // the only machine that can mount it, or ""
 	backup        []byte
 	usedUntil     time.Time // by a process that has locked the data directory
 }
@@ -101,13 +103,28 @@ func (s *sim) reconcile() {
 		switch pod := set.pods[m.id]; {
 		case pod == nil && i < set.Replicas && (set.claims[name] == nil || !set.claims[name].deleted) && len(set.pods) < set.quota:
 			set.claims[name] = cmp.Or(set.claims[name], &simClaim{node: m})
-			set.addPod(m.id, &simPod{claim: name, machine: "machine-of-" + m.id})
+			set.addPod(m.id, &simPod{claim: name})
+			set.schedule(set.pods[m.id], "machine-of-"+m.id)
 		case pod != nil && i >= set.Replicas:
 			set.deletePod(m.id)
 			fallthrough
 		case pod != nil:
+			set.schedule(pod, "machine-of-"+m.id)
 			s.runContainer(m, pod)
 		}
+	}
+}
+
+// schedule follows a local volume, and keeps the nodes' pods on different machines.
+func (set *simSet) schedule(pod *simPod, preferred string) {
+	machine := cmp.Or(set.claims[pod.claim].localTo, preferred)
+	for _, other := range set.pods {
+		if !pod.worker && !other.worker && other.machine == machine {
+			return
+		}
+	}
+	if pod.machine == "" && machine != set.lostMachine {
+		pod.machine = machine
 	}
 }
 
@@ -151,7 +168,8 @@ func (set *simSet) userOf(claim string) (first *simPod) {
 }
 
 func (set *simSet) isMounted(pod *simPod) bool {
-	return time.Now().After(pod.startsAt) && !set.claims[pod.claim].lost && set.userOf(pod.claim).machine == pod.machine
+	return pod.machine != "" && time.Now().After(pod.startsAt) && !set.claims[pod.claim].lost &&
+		cmp.Or(set.userOf(pod.claim).machine, pod.machine) == pod.machine
 }
 
 // sync is a tool that restores the release's number of replicas.
@@ -304,7 +322,8 @@ func (n *simNamespace) CreateWorker(ctx context.Context, _ kubectl.StatefulSet, 
 		} else if len(set.pods) >= set.quota {
 			return fmt.Errorf("exceeded quota: %w", kubectl.ErrForbidden)
 		}
-		set.addPod(w.Name, &simPod{claim: w.Claim, machine: cmp.Or(w.Machine, "another-machine"), worker: true})
+		set.addPod(w.Name, &simPod{claim: w.Claim, machine: w.Machine, worker: true})
+		set.schedule(set.pods[w.Name], "another-machine")
 		return nil
 	})
 }
