@@ -129,14 +129,3 @@ func tooLateFor(flags []string) string {
 		"Omit those flags, and restart a frozen sequence with highwater sequence start. If the recovery has missed a guard, " +
 		"or a sequence that is not frozen, pause the nodes at once, and see Finish a recovery in docs/operate/recovery.md"
 }
-
-// whyStartsRepeat refuses a command that is repeated after the cluster which it made has been lost too.
-func (f *facts) whyStartsRepeat(continues bool) (all []string) {
-	for _, s := range f.Recovery.Starts {
-		isDone := continues && slices.Contains(f.lineage.Recovery.Flags, flagOf(s))
-		if !isDone {
-			all = append(all, s.WhyItRepeats(f.lineage.Starts)...)
-		}
-	}
-	return all
-}

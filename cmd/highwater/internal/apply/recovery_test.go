@@ -292,7 +292,7 @@ func TestRepeatedCommandDoesNotReuseAStartAfterASecondDisaster(t *testing.T) {
 		disaster(t, 3, name, func(s *sim, command Request) {
 			s.newRun(command).says("")
 			s.wipe(s.machines...)
-			s.newRun(command).want("an earlier recovery has resumed that sequence")
+			s.newRun(command).want("an earlier recovery may have resumed that sequence")
 			s.recovered = nil
 			s.newRun(with(command, func(f *Recovery) { f.Starts = s.recovery(Recovery{}).Starts })).says("")
 		})
@@ -333,7 +333,8 @@ func TestRecoveryBeginsAgainIfTheNewClusterLosesItsDisk(t *testing.T) {
 		s.newRun(with(command, declines)).says("stays paused")
 		s.wipe(s.machines[0])
 		s.recovered = nil
-		s.newRun(command).says("")
+		s.newRun(command).says(usedStart) // nothing shows that the cluster was not finished by hand
+		s.newRun(startingAt(command, command.Recovery.Starts[0].Value+1)).says("")
 	})
 }
 

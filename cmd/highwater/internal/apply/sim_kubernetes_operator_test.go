@@ -233,6 +233,7 @@ func (s *sim) finishPods(request Request) {
 				s.kube.deletePod(name)
 			}
 		}
+		s.raiseRefusedStart(request, last)
 		if strings.Contains(last.text, "no node has data that can be read") && s.lostTheSource() {
 			request.Recovery.WithoutBackup, request.Recovery.DiscardData = true, true
 		}

@@ -226,11 +226,20 @@ func (s *sim) repeat(request Request) {
 				m.stop()
 			}
 		}
+		s.raiseRefusedStart(request, last)
 		if strings.Contains(last.text, "no node has data that can be read") && s.lostTheSource() {
 			request.Recovery.WithoutBackup, request.Recovery.DiscardData = true, true
 		}
 	}
 	s.violate("recovery rule 7: a dead end: %s", last.text)
+}
+
+// raiseRefusedStart follows the refusal, but only after a new cluster was lost, so that repeating one recovery must work.
+func (s *sim) raiseRefusedStart(request Request, last outcome) {
+	isLost := s.replaces != nil && !s.hasQuorum(func(m *simMember) bool { return m.disk != nil && m.disk.cluster == s.simCluster && !m.gone })
+	if strings.Contains(last.text, usedStart) && isLost {
+		request.Recovery.Starts[0].Value++
+	}
 }
 
 // lostTheSource reports whether faults have ended every process whose memory alone had the data, before a backup.
