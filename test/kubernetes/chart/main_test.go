@@ -26,7 +26,8 @@ const registry = "registry.invalid"
 const imageFile = "highwater.tar"
 
 func TestMain(m *testing.M) {
-	nodes.Isolate(prepare, "TestPlannedWorkCostsNoLease", "TestDisastersRepeatNothing", "TestRecoveryLosesNothing", "TestEveryInstallRecordsThatTheClusterHasFormed",
+	nodes.Isolate(prepare, "TestPlannedWorkCostsNoLease", "TestRecoveryFitsAnOrganisationsCluster",
+		"TestDisastersRepeatNothing", "TestRecoveryLosesNothing", "TestEveryInstallRecordsThatTheClusterHasFormed",
 		"TestRefusalsAndHooksInHelm4", "TestMistakesLoseNoData", "TestPodsOutpaceDNSAndFollowTheirSecrets",
 		"TestWorkloadIdentityAdmitsAServiceAccount", "TestUpgradeFromTheLastRelease")
 	m.Run()
