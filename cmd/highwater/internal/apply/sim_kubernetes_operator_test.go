@@ -51,15 +51,7 @@ func (s *sim) deleteClaims(withPods bool, machines ...*simMachine) {
 func TestSimulationOnKubernetes(t *testing.T) {
 	failures, events := 0, []string(nil)
 	for seed := *firstSeed; seed < *firstSeed+*seedCount && failures < 20; seed++ {
-		s := simulate(t, seed, func(s *sim) {
-			s.install(oneOf(s, 3, 3, 3, 4, 5))
-			s.kube.ReadsReplaced = s.chance(80)
-			for i := range uint64(1 + s.random.IntN(2)) {
-				if s.violation == "" {
-					s.recoverPodsWithFaults(podDisasters[(seed+i*seed/7)%uint64(len(podDisasters))])
-				}
-			}
-		})
+		s := simulate(t, seed, func(s *sim) { s.liveOnKubernetes(seed) })
 		if *seedCount == 1 {
 			t.Logf("the events:\n%s", strings.Join(s.events, "\n"))
 		} else if *seedCount == defaultSeeds {
@@ -73,6 +65,16 @@ func TestSimulationOnKubernetes(t *testing.T) {
 	for _, event := range []string{": recovers", ": restores", ": creates a cluster", ": sets aside", "a sync starts", "someone else has changed"} {
 		if *firstSeed == 1 && *seedCount == defaultSeeds && !strings.Contains(strings.Join(events, "\n"), event) {
 			t.Errorf("no default seed has the event %q", event)
+		}
+	}
+}
+
+func (s *sim) liveOnKubernetes(seed uint64) {
+	s.install(oneOf(s, 3, 3, 3, 4, 5))
+	s.kube.ReadsReplaced = s.chance(80)
+	for i := range uint64(1 + s.random.IntN(2)) {
+		if s.violation == "" {
+			s.recoverPodsWithFaults(podDisasters[(seed+i*seed/7)%uint64(len(podDisasters))])
 		}
 	}
 }
@@ -115,11 +117,14 @@ func (r *podRun) recover() (o outcome) {
 	if err != nil {
 		o.text = strings.Join(append(said, err.Error()), "\n")
 	}
-	for _, step := range o.plan {
-		said = append(said, step.Text)
-	}
 	r.now(func() {
+		if run != nil {
+			r.noteOutput(run.Result, said)
+		}
 		r.note("run %d ends: %v", r.number, err)
+		for _, step := range o.plan {
+			said = append(said, step.Text)
+		}
 		if word := ofMachines.FindString(strings.Join(append(said, o.text, o.warnings), "\n")); word != "" {
 			r.violate("a message speaks of %q", word)
 		}

@@ -2,6 +2,7 @@ package apply
 
 import (
 	"context"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -82,7 +83,8 @@ func (r *simRun) apply() (o outcome) {
 		}
 		r.note("run %d: apply %s", r.number, flagsOf(r.request))
 	})
-	run, err := prepare(r.ctx, r.request, r.dial, r, func(string) {})
+	var said []string
+	run, err := prepare(r.ctx, r.request, r.dial, r, func(text string) { said = append(said, text) })
 	var problems []string
 	if err == nil {
 		defer run.Close()
@@ -100,6 +102,9 @@ func (r *simRun) apply() (o outcome) {
 		o.plan, o.warnings = run.Plan, strings.Join(run.Warnings, "\n")
 	}
 	r.now(func() {
+		if run != nil {
+			r.noteOutput(run.Result, said)
+		}
 		r.note("run %d ends: %s", r.number, o.text)
 		if o.refused {
 			r.checkRefusal(before)
@@ -114,6 +119,13 @@ func (r *simRun) apply() (o outcome) {
 		}
 	})
 	return o
+}
+
+// noteOutput adds to the events what the operator has read.
+func (r *simRun) noteOutput(result Result, progress []string) {
+	text, err := json.Marshal(result)
+	testkit.Must(r.t, err)
+	r.note("run %d has printed %s and %q", r.number, text, progress)
 }
 
 func flagsOf(r Request) string {
