@@ -18,14 +18,15 @@ func (a Access) LoadTLS() (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	fromShell, _ := certs.Read(a.shellCA) // a connection that needed it fails later
+	fromShell, _ := certs.Read(a.shellCA) // if the bundle is unreadable, a connection that needs it fails later
 	for _, ca := range append(fromShell, a.further...) {
 		config.RootCAs.AddCert(ca)
 	}
 	return config, nil
 }
 
-// AskNodes returns each endpoint's view, or why it gave none. It tries the API keys until one is accepted.
+// AskNodes returns each endpoint's view of the cluster, or the error of its request. It tries the API keys until one
+// is accepted.
 func AskNodes(ctx context.Context, access Access, endpoints []string) ([]survey.View, error) {
 	trusted, err := access.LoadTLS()
 	if err != nil {

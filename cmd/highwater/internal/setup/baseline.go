@@ -16,13 +16,15 @@ type Baseline struct {
 	Members map[string]string
 	// IDs are the nodes' IDs, by API URL.
 	IDs map[string]string
-	// KeyDigests are those of the nodes' copies of the auth file, which the last update wrote, and of the file itself,
-	// which the user may have edited since. If a node has one of them, the copy undoes nothing unexpected there.
+	// KeyDigests are the digests of the nodes' copies of the auth file, which the last update wrote, and of the file
+	// itself, which the user may have edited since. If a node has one of these digests, copying the directory to the
+	// node undoes nothing unexpected.
 	KeyDigests []string
-	// CAs are the directory's own. There are several during a rotation.
+	// CAs are the certificates in the directory's own CA file. There are several during a rotation.
 	CAs []*x509.Certificate
-	// OtherCA is the CA file in operator.env, if it belongs to another cluster directory and differs from this one's.
-	// A copied directory still names its original's, so connecting with that would not reveal a rotation.
+	// OtherCA is the CA file in operator.env, if that file belongs to another cluster directory and differs from this
+	// directory's. A copied directory still names the original's CA file, so a connection that succeeds with that
+	// file would not reveal a rotation.
 	OtherCA string
 }
 

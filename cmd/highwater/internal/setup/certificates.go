@@ -20,7 +20,7 @@ const (
 	caHint       = "restore the cluster's CA and its key in %s; to replace the CA, see Rotate the CA in docs/operate/security.md"
 )
 
-// caCopy returns m's copy of the CA's certificates. It fails if they would reject the certificate that m has now.
+// caCopy returns m's copy of the CA file. It fails if the file's certificates would reject m's current certificate.
 func (c *configuration) caCopy(m *member) (file, error) {
 	source := c.path(certsDir, caFile)
 	bundle, content, err := c.trustedCAs()
@@ -49,7 +49,7 @@ func (c *configuration) trustedCAs() (_ []*x509.Certificate, content []byte, _ e
 	return bundle, content, err
 }
 
-// newCertificate returns a TLS key and a certificate for m, or nothing if it can keep its own.
+// newCertificate returns a TLS key and a certificate for m, or nothing if m can keep its current pair.
 func (c *configuration) newCertificate(m *member, r Request) ([]file, error) {
 	peerHost, _, _ := net.SplitHostPort(m.peerAddr())
 	peerHost, err := ParseHost(m.settings.path+": HIGHWATER_CLUSTER_ADVERTISE", peerHost)
@@ -59,7 +59,7 @@ func (c *configuration) newCertificate(m *member, r Request) ([]file, error) {
 	hosts := union(nil, slices.Concat([]string{m.Host, peerHost}, m.hosts, c.names, r.Names)...)
 	m.nextHosts = hosts
 	certPath, keyPath := c.path(m.ID, m.ID+".crt"), c.path(m.ID, m.ID+".key")
-	_, unusable := textfile.KeyPair(certPath, keyPath) // as after a kill between the two files
+	_, unusable := textfile.KeyPair(certPath, keyPath) // for example, after a kill between writing the two files
 	lacks := func(host string) bool { return !slices.Contains(certs.Hosts(m.cert), host) }
 	if !r.Renew && m.cert != nil && unusable == nil && !slices.ContainsFunc(hosts, lacks) {
 		if time.Until(m.cert.NotAfter) < expiryNotice {

@@ -27,11 +27,11 @@ const reloadTime = 1500 * time.Millisecond
 type Comparison struct {
 	Differences []string
 	Unknown     []string // what could not be compared, and why
-	Responded   bool     // some node gave its view
+	Responded   bool     // whether any node returned its view
 }
 
-// CompareSettled asks again before it reports a difference, because a script's previous copy may have only just ended.
-// It does not wait for a silent endpoint twice.
+// CompareSettled compares the directory with the running nodes. It asks them again before it reports a difference,
+// because a script may have only just copied files to them. It does not wait for a silent endpoint twice.
 func CompareSettled(ctx context.Context, u *Update, forget []string, views []survey.View) Comparison {
 	first := compareWithNodes(u, forget, views)
 	if first.Differences == nil {
@@ -83,8 +83,8 @@ func compareWithNodes(u *Update, forget []string, views []survey.View) (c Compar
 	return c
 }
 
-// judgeFailure tells a sign of rotated credentials from failures that a current directory can meet too, such as an
-// expired certificate.
+// judgeFailure records a failed request as a difference if it is a sign of rotated credentials. Other failures, such
+// as an expired certificate, can occur with a current directory too, so they are recorded as unknown.
 func (c *Comparison) judgeFailure(u *Update, forget []string, v survey.View) {
 	name, id := v.Endpoint, u.Before.IDs[v.Endpoint]
 	if id != "" {
@@ -94,7 +94,7 @@ func (c *Comparison) judgeFailure(u *Update, forget []string, v survey.View) {
 	_, otherCA := errors.AsType[x509.UnknownAuthorityError](v.Err)
 	alert, rejectsOurs := tlserror.RejectedCertificate(v.Err).(*net.OpError)
 	switch {
-	case slices.Contains(forget, id): // it should have stopped
+	case slices.Contains(forget, id): // a forgotten node is expected to have stopped
 	case hasKey && errors.Is(v.Err, &lease.Error{Code: lease.CodeUnauthenticated}):
 		c.differs("%s refuses the directory's API keys", name)
 	case otherCA && !slices.Contains(u.Access.Omitted, v.Endpoint):
@@ -102,14 +102,15 @@ func (c *Comparison) judgeFailure(u *Update, forget []string, v survey.View) {
 	case rejectsOurs && u.Access.TLS.Cert != "" && !tlserror.IsExpiry(alert):
 		c.differs("%s refuses your client certificate", name)
 	default:
-		// The client reports every failed connection as no-leader, although the cluster may have one.
+		// The client reports every failed connection as no-leader, although the cluster may have a leader.
 		c.cannotTell("%s: %s", name, strings.TrimPrefix(errtext.Explain(v.Err), "no-leader: no node responded: "))
 	}
 }
 
-// compareCertificate finds what the copy would take from a node's certificate: its CA, or a name other than a moved
-// node's old host. A successful handshake does not prove the CA, because operator.env can name any file.
-// A load balancer has its own certificate, and so does a node whose settings name another file.
+// compareCertificate finds what a node's certificate would lose if the directory were copied to the node: its CA, or
+// a name other than a moved node's old host. A successful handshake does not prove the CA, because operator.env can
+// name any file. Load balancers, and nodes whose settings name another file, have their own certificates and are
+// skipped.
 func (c *Comparison) compareCertificate(u *Update, v survey.View) {
 	if v.Certificate == nil {
 		return

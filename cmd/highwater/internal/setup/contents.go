@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/certs"
 )
 
-// Files are the contents of a node's directory, by their paths in it, with slashes.
+// Files maps the slash-separated paths in a node's directory to the files' contents.
 type Files map[string][]byte
 
 // ReadNodes returns the files of each node in a cluster's directory, by ID.
@@ -50,7 +50,7 @@ func readFiles(dir string) (Files, error) {
 	})
 }
 
-// NodeFiles returns the files that a node's directory has after the update, given those that it has before.
+// NodeFiles returns the files that a node's directory has after the update, given its files before the update.
 func (u *Update) NodeFiles(id string, before Files) Files {
 	after := Files{}
 	maps.Copy(after, before)
@@ -64,14 +64,15 @@ func (u *Update) NodeFiles(id string, before Files) Files {
 	return after
 }
 
-// AccessDuring returns how to reach the nodes while they get the update's files. It has the new API keys before the old
-// ones, and trusts the CAs of both times. It does not trust another cluster directory's, which a copy's operator.env names.
+// AccessDuring returns how to reach the nodes while they get the update's files. The result lists the new API keys
+// before the old ones, and trusts both the old and the new CAs. It does not trust the CA of another cluster
+// directory, which operator.env names in a copied directory.
 func (u *Update) AccessDuring() Access {
 	a, own := u.Access, u.c.path(certsDir, caFile)
 	if isClusterCA(a.TLS.CA) {
 		a.TLS.CA = own
 	}
-	a.further, _, _ = u.c.trustedCAs() // Plan has read them
+	a.further, _, _ = u.c.trustedCAs() // Plan has already read the file
 	a.further = append(a.further, u.Before.CAs...)
 	var current []string
 	if key := u.operator.get("API_KEY"); isLiteral(key) {
@@ -80,7 +81,7 @@ func (u *Update) AccessDuring() Access {
 		current = append(current, key)
 	}
 	for _, m := range u.c.members {
-		copied, _ := certs.Read(u.c.path(m.ID, caFile)) // a new node has none
+		copied, _ := certs.Read(u.c.path(m.ID, caFile)) // a new node has no copy
 		a.further, current = append(a.further, copied...), union(current, m.settings.get("API_KEY"))
 	}
 	a.APIKeys = slices.DeleteFunc(union(current, a.APIKeys...), func(key string) bool { return key == "" })

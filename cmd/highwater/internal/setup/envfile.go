@@ -15,8 +15,8 @@ import (
 // Its methods take and return names without the prefix HIGHWATER_.
 type envFile struct {
 	path, text  string
-	assignments []assignment // in text, so only parse may change that
-	exported    bool         // new lines begin with "export"
+	assignments []assignment // offsets into text, so only parse may change text
+	exported    bool         // whether new lines begin with "export"
 	changed     []string     // the variables that set has changed, with their prefix
 }
 
@@ -46,7 +46,8 @@ var (
 	furtherAssignment = regexp.MustCompile(`[\s;]HIGHWATER_\w+=`)
 )
 
-// assignmentPattern has the groups "export", the name without prefix, the value, and a comment.
+// assignmentPattern matches a variable's line. Its groups are "export", the name without prefix, the value, and a
+// comment.
 func assignmentPattern(prefix string) *regexp.Regexp {
 	return regexp.MustCompile(`(?m)^[\t\pZ\p{Cf}]*(export[ \t]+)?` + prefix + `(\w+)[ \t]*=` +
 		`((?:` + quoting + `|.)*?)(?:[ \t]+(#.*)?)?$`)
@@ -69,7 +70,7 @@ func Variables(content []byte) map[string]string {
 type assignment struct {
 	name       string
 	start, end int
-	needsShell bool // it has "export" or a comment, which systemd misreads
+	needsShell bool // the line has "export" or a comment, which systemd misreads
 }
 
 func findAssignments(line *regexp.Regexp, text string) (all []assignment) {

@@ -13,11 +13,11 @@ import (
 	"github.com/highwater/highwater/internal/textfile"
 )
 
-// format recognizes a kind of file. An update replaces nothing else, because it may be encrypted: the user would lose
-// its content, and get a secret in clear text where none is expected.
+// format recognizes a kind of file. An update does not replace an unrecognized file, because the file may be
+// encrypted: the user would lose its content, and get a secret in clear text where none is expected.
 type format struct {
 	name   string
-	marker *regexp.Regexp // matches somewhere in such a file, even if that is outdated or truncated
+	marker *regexp.Regexp // matches somewhere in such a file, even an outdated or truncated one
 }
 
 var (
@@ -53,7 +53,8 @@ func (f format) check(path string) error {
 		"if it is encrypted, decrypt it first; or delete the file to get a new one")
 }
 
-// checkReplaceableKey fails if f has something other than an API key in its place, as when only values are encrypted.
+// checkReplaceableKey fails if HIGHWATER_API_KEY in f is not an API key, as when a tool has encrypted only the
+// values.
 func (c *configuration) checkReplaceableKey(f *envFile) error {
 	key := f.get("API_KEY")
 	if bearerToken.MatchString(key) || slices.ContainsFunc(c.authFiles(), func(k *auth.Keys) bool { return k.Find(key) != nil }) {

@@ -55,7 +55,7 @@ func (c *configuration) bequeath(m *member) {
 }
 
 // chosenWildcard returns the host, such as 0.0.0.0, with which the user makes every member listen on all interfaces.
-// Behind NAT, a machine does not have the address under which the others know it.
+// Behind NAT, a machine does not have the address under which the other machines know it.
 func chosenWildcard(members []*member, setting string) (wildcard string, agreed bool) {
 	wildcard, _, _ = net.SplitHostPort(members[0].settings.get(setting))
 	differs := func(m *member) bool {

@@ -15,11 +15,11 @@ import (
 // keyFile is an auth file, and the lines that are to be appended to it.
 type keyFile struct {
 	path, text, added string
-	accepted          *auth.Keys // nil if it has no key
-	revoked           []string   // the names whose lines text has lost, although accepted has them
+	accepted          *auth.Keys // nil if the file has no key
+	revoked           []string   // names whose lines were removed from text, but are still in accepted
 }
 
-// keyLine is a line of an auth file, with the fields that say whose it is.
+// keyLine is a line of an auth file, with the fields that identify its owner.
 type keyLine struct {
 	Name     string `json:"name"`
 	Issuer   string `json:"issuer"`
@@ -28,7 +28,7 @@ type keyLine struct {
 	text     string
 }
 
-// keyLines leaves validation to package auth.
+// keyLines parses the text of an auth file. It leaves validation to package auth.
 func keyLines(text string) (lines []keyLine) {
 	for line := range strings.Lines(text) {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
@@ -57,7 +57,7 @@ func readKeys(path string) (*keyFile, error) {
 	return f, err
 }
 
-// nameOf returns "" unless the file accepts the key.
+// nameOf returns the name of an API key, or "" if the file does not accept the key.
 func (f *keyFile) nameOf(key string) string {
 	if f.accepted == nil {
 		return ""

@@ -22,7 +22,7 @@ const (
 // IsJoinKey reports whether the auth file accepts a key under the name [JoinKey].
 func (u *Update) IsJoinKey(key string) bool { return u.keys.nameOf(key) == JoinKey }
 
-// Accepts reports whether the auth file has a key already, and keeps it.
+// Accepts reports whether the auth file already has an API key, and still has the key after the update.
 func (u *Update) Accepts(key string) bool { return u.keys.accepts(key) }
 
 // joinKey returns a member's API key that the auth file accepts, or "".
@@ -87,7 +87,8 @@ func (u *Update) planKeys() (err error) {
 	return nil
 }
 
-// needsKey is false for an API key that works, and for one that the user keeps in a key file or a password manager.
+// needsKey reports whether f needs a new API key. It does not if its key works, or if the user keeps the key in a key
+// file or a password manager.
 func (u *Update) needsKey(f *envFile) bool {
 	key := f.get("API_KEY")
 	if key == "" {
@@ -111,7 +112,7 @@ func (u *Update) issue(name string, rights ...string) (key string, _ error) {
 	return key, u.keys.add(line)
 }
 
-// describeKeys names the keys that the auth file at path gains and loses if it gets that content.
+// describeKeys names the API keys that the auth file at path gains and loses when content replaces it.
 func describeKeys(path, content string) string {
 	old, _ := textfile.Read(path) // a copy that cannot be read has no keys to lose
 	var parts []string

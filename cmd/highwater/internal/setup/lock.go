@@ -23,7 +23,7 @@ func lock(dir string) (unlock func(), _ error) {
 		if info, err := os.Stat(dir); err == nil && info.Mode()&0o020 != 0 {
 			_ = f.Chmod(0o660) // for the team that shares dir; some file systems have no modes
 		}
-		err = errors.Join(keepOwner(f, dir), f.Close()) // one run by root must not lock the owner out
+		err = errors.Join(keepOwner(f, dir), f.Close()) // a run by root must not lock the owner out
 	}
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, err

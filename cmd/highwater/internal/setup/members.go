@@ -22,7 +22,7 @@ type entry struct{ id, addr string }
 
 func (e entry) String() string { return e.id + "=" + e.addr }
 
-// url returns where the node's API is, unless the user has changed its ports.
+// url returns the URL of the node's API, assuming that the user has not changed the node's ports.
 func (e entry) url() string {
 	host, port, _ := net.SplitHostPort(e.addr)
 	number, _ := strconv.Atoi(port)
@@ -46,7 +46,8 @@ func (m *member) listed() (list []entry) {
 	return list
 }
 
-// listed returns the entries of all members' lists. If those disagree, it can have several for one ID.
+// listed returns the entries of all members' HIGHWATER_INITIAL_CLUSTER. If those lists disagree, the result can have
+// several entries for one ID.
 func (c *configuration) listed() (list []entry) {
 	for _, m := range c.members {
 		list = union(list, m.listed()...)
@@ -82,13 +83,13 @@ func (c *configuration) urls() (urls []string) {
 	return urls
 }
 
-// Lists reports whether the updated settings name a node at that cluster address.
+// Lists reports whether the updated settings name the node id at clusterAddr.
 func (u *Update) Lists(id, clusterAddr string) bool {
 	m := u.c.member(id)
 	return m != nil && strings.EqualFold(m.peerAddr(), clusterAddr)
 }
 
-// missingHint names init, because apply shows it too, and has no --forget.
+// missingHint names highwater init, because highwater apply also shows the hint, and has no --forget.
 const missingHint = "restore the directory from a backup, write it again with %s=HOST, " +
 	"or, if the node was removed from the cluster, add --forget %[1]s to highwater init --update"
 
@@ -102,7 +103,7 @@ func (c *configuration) whyAbsent(e entry) error {
 	return hint.With(fmt.Errorf("%s is missing, but the member list names %s", path, e), missingHint, e.id)
 }
 
-// planMembers adds, moves and forgets nodes, and makes every list name all that remain.
+// planMembers adds, moves and forgets nodes, and makes every member list name all remaining nodes.
 func (u *Update) planMembers(r Request) error {
 	c := u.c
 	before, nodeURLs := union(c.listed(), c.memberList(nil)...), c.urls()

@@ -20,7 +20,7 @@ const defaultPort = 8400
 type Node struct {
 	ID   string `json:"id"`
 	Host string `json:"host"` // in canonical form, without brackets
-	Port int    `json:"port"` // of the API; the cluster port is the next one
+	Port int    `json:"port"` // the API's port; the cluster port is Port+1
 }
 
 // ParseNode reads ID=HOST or ID=HOST:PORT. An IPv6 address needs brackets only before a port.
@@ -93,7 +93,7 @@ func (n Node) listener() Node {
 	return n
 }
 
-// checkBeside returns why n cannot be in one cluster with the others.
+// checkBeside returns an error if n cannot be in the same cluster as others.
 func (n Node) checkBeside(others []Node) error {
 	for _, other := range others {
 		sameHost := n.Host == other.Host || n.onLoopback() && n.listener().Host == other.listener().Host

@@ -20,11 +20,11 @@ type configuration struct {
 	dir, absoluteDir string
 
 	members  []*member
-	names    []string // of the cluster, in every certificate
+	names    []string // the cluster's host names, which every certificate has
 	warnings []string
-	inputs   map[string]string // from readInputs, before anything was parsed
+	inputs   map[string]string // the result of readInputs, before anything was parsed
 
-	inherit bool   // from Request
+	inherit bool   // Request.Inherit
 	bundle  []byte // the next content of the CA file, if a rotation changes it
 	signer  string // the directory of the CA that signs, if a rotation changes it
 }
@@ -33,10 +33,10 @@ type configuration struct {
 type member struct {
 	Written
 	settings  *envFile
-	cert      *x509.Certificate // nil if it has none
-	hosts     []string          // that its next certificate keeps
-	nextHosts []string          // all that its certificate needs after the update
-	inherited []file            // that a new member gets from the others
+	cert      *x509.Certificate // nil if the node has no certificate
+	hosts     []string          // the hosts that the next certificate keeps from the current one
+	nextHosts []string          // every host that the certificate needs after the update
+	inherited []file            // the files that a new member gets from the other members
 	isNew     bool
 	moved     bool
 }
@@ -55,7 +55,7 @@ func IsCluster(dir string) bool {
 	return len(ids) > 0
 }
 
-// nodeDirs returns the names of the nodes' directories. Hidden ones are unfinished.
+// nodeDirs returns the names of the nodes' directories. It skips hidden directories, which are unfinished.
 func nodeDirs(dir string) (ids []string, _ error) {
 	entries, err := os.ReadDir(dir)
 	for _, entry := range entries {
@@ -66,7 +66,7 @@ func nodeDirs(dir string) (ids []string, _ error) {
 	return ids, err
 }
 
-// readConfiguration reads what earlier runs have written. The result has no members if there were none.
+// readConfiguration reads what earlier runs have written. The result has no members if there was no earlier run.
 func readConfiguration(dir string) (*configuration, error) {
 	absolute, err := filepath.Abs(dir)
 	if err != nil {
@@ -129,7 +129,7 @@ func (c *configuration) warn(format string, args ...any) {
 	c.warnings = union(c.warnings, fmt.Sprintf(format, args...))
 }
 
-// member returns nil if no member has that ID.
+// member returns the member with the given ID, or nil.
 func (c *configuration) member(id string) *member {
 	for _, m := range c.members {
 		if m.ID == id {

@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// ReplacesSetting has the IDs of the clusters that this one was recovered or rebuilt for. Every node keeps it for good.
+// ReplacesSetting lists the IDs of the clusters that this cluster replaced in a recovery or a rebuild. Every node
+// keeps the setting permanently.
 const ReplacesSetting = "HIGHWATER_" + replaces
 
 const replaces = "REPLACES"
@@ -15,7 +16,7 @@ func Replaced(settings []byte) []string {
 	return strings.FieldsFunc(Variables(settings)[ReplacesSetting], func(r rune) bool { return r == ',' || r == ' ' })
 }
 
-// WithReplaced returns a node's settings with those IDs as [ReplacesSetting].
+// WithReplaced returns a node's settings with [ReplacesSetting] set to ids.
 func WithReplaced(settings []byte, ids []string) []byte {
 	f := newEnvFile("", string(settings))
 	f.set(replaces, strings.Join(ids, ","))

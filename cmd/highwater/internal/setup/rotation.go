@@ -10,14 +10,15 @@ import (
 	"github.com/highwater/highwater/internal/hint"
 )
 
-// The steps of replacing the CA, in order. Each can be repeated. Until the last, the new CA has a directory of its own.
+// The steps of replacing the CA, in order. Each step can be repeated. Until the last step, the new CA has a directory
+// of its own.
 const (
 	Trust  = "trust"  // adds a new CA to the trusted ones
-	Sign   = "sign"   // issues every certificate from it
-	Finish = "finish" // stops trusting the others
+	Sign   = "sign"   // issues every certificate from the new CA
+	Finish = "finish" // stops trusting the old CAs
 )
 
-// planRotation plans the changes in the CA's directory. They precede those of the nodes, which follow from them.
+// planRotation plans the changes in the CA's directory. They precede the changes to the nodes, which depend on them.
 func (u *Update) planRotation(step string) error {
 	c := u.c
 	begun := exists(c.path(certsDir, nextCADir))
@@ -85,7 +86,7 @@ func (u *Update) nextCA(begun bool) (*x509.Certificate, error) {
 	return next[0], nil
 }
 
-// trust replaces the CA file. Its first certificate is the one that signs.
+// trust plans to replace the CA file with the given certificates. The first certificate is the CA that signs.
 func (u *Update) trust(what string, all ...*x509.Certificate) {
 	u.c.bundle = certs.Encode(all...)
 	u.replace(file{path: u.c.path(certsDir, caFile), content: string(u.c.bundle), what: what, format: certificateFormat})

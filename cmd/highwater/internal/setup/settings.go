@@ -74,7 +74,8 @@ func (m *member) hasDefaultAuditLog() bool {
 	return path.Base(m.settings.get("AUDIT_LOG")) == path.Base(auditLog)
 }
 
-// move gives m another address. A host or port that the user has chosen instead of ours, such as 0.0.0.0, stays.
+// move gives m another address. It keeps a host or port that the user has put in place of the generated one, such as
+// 0.0.0.0.
 func (m *member) move(to Node) {
 	for i, old := range addressSettings(m.Node) {
 		oldHost, oldPort, _ := net.SplitHostPort(old[1])

@@ -57,7 +57,7 @@ func (u *Update) planURLs(r Request, formerURLs, unknownIDs []string) error {
 	return nil
 }
 
-// without returns the list's other URLs, as the user wrote them.
+// without returns the list's URLs that are not in urls, as the user wrote them.
 func (l urlList) without(urls []string) []string {
 	return slices.DeleteFunc(l.file.list(l.name), func(text string) bool {
 		return slices.Contains(urls, strings.ToLower(strings.TrimRight(text, "/")))

@@ -15,11 +15,11 @@ import (
 // file is a file to create or replace or, if it has entries, a new directory.
 type file struct {
 	path, content string
-	what          string      // for Change
-	format        format      // of the file that it may replace
-	mode          fs.FileMode // of a new file; the default is 0600
+	what          string      // the description for Change.What
+	format        format      // the format that an existing file must have to be replaced
+	mode          fs.FileMode // the mode of a new file; the default is 0600
 	entries       []file
-	subdir        string // of an entry that lies deeper in the new directory
+	subdir        string // an entry's subdirectory within the new directory, if any
 }
 
 // writeAll prepares every file under a hidden name, and then renames them in order. So a full disk or a missing
@@ -54,7 +54,8 @@ func writeAll(files []file, check func() error) error {
 	return nil
 }
 
-// stagingPath is the same in every run, so that each clears what a killed one has left.
+// stagingPath returns the hidden name under which a file is prepared. The name is the same in every run, so that each
+// run clears what a killed run has left.
 func stagingPath(path string) string {
 	return filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".init")
 }
@@ -94,7 +95,7 @@ func keepOwner(f *os.File, old string) error {
 	uid, gid, err := platform.Owner(old)
 	if os.Geteuid() != 0 {
 		if err == nil {
-			_ = f.Chown(-1, gid) // fails unless the user is a member
+			_ = f.Chown(-1, gid) // fails unless the user is in the group
 		}
 		return nil
 	}
