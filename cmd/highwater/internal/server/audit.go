@@ -15,7 +15,7 @@ import (
 )
 
 // auditFile appends lines to a file. It supports log rotation: within a second after the file is moved, it creates a
-// new one.
+// new file.
 type auditFile struct {
 	path string
 
@@ -46,7 +46,7 @@ func openAudit(path string, stderr io.Writer, logger hclog.Logger) (io.Writer, e
 	return a, nil
 }
 
-// open replaces a.file if the path can be opened, even if writing to it then fails.
+// open replaces a.file if the path can be opened, even if writing to the new file then fails.
 func (a *auditFile) open() error {
 	file, err := os.OpenFile(a.path, os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {

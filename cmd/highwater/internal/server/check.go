@@ -10,8 +10,8 @@ import (
 	"github.com/highwater/highwater/internal/keyfile"
 )
 
-// Check returns why a node with these settings would not start, or would not work. It opens no port, takes no lock and
-// writes nothing, so the node may be running.
+// Check returns an error if a node with these settings would not start, or would not work. It opens no port, takes no
+// lock and writes nothing, so the node may be running.
 func (s *Config) Check() error {
 	config, err := s.clusterConfig()
 	if err != nil {
@@ -28,8 +28,8 @@ func (s *Config) Check() error {
 	return config.CheckDataDir()
 }
 
-// JoinKeyWarning says why members with this node's auth file would not let it join, or returns "". That is no error,
-// because a node that has its data does not join again. Call it after Check.
+// JoinKeyWarning says why members with this node's auth file would not let the node join, or returns "". The result
+// is only a warning, because a node that has its data does not join again. Call JoinKeyWarning after Check.
 func (s *Config) JoinKeyWarning() string {
 	if len(s.Join) == 0 || s.AuthFile == "" {
 		return ""

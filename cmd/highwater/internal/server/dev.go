@@ -34,8 +34,8 @@ const DevPortStep = 10
 type Dev struct {
 	Nodes    int
 	DataDir  string // empty: a temporary directory
-	Host     string // of the API ports; empty: loopback, which the cluster ports always use
-	Port     int    // of the first node's API; zero: free ports
+	Host     string // the host of the API ports; empty: loopback, which the cluster ports always use
+	Port     int    // the first node's API port; zero: free ports
 	LogLevel string
 	Floor    lease.Token
 	// RaftTimeout replaces the default in tests that must not see an election.
@@ -143,7 +143,7 @@ func (d Dev) listen() (members []DevMember, err error) {
 			return members, err
 		}
 		api := *m.api.Addr().(*net.TCPAddr)
-		if api.IP.IsUnspecified() { // no client can dial that
+		if api.IP.IsUnspecified() { // no client can dial a wildcard address
 			api.IP = net.ParseIP(loopback)
 		}
 		members[i].HTTPAddr = api.String()

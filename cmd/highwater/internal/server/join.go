@@ -116,7 +116,7 @@ func (t joinTarget) survey(ctx context.Context, config *tls.Config) ([]wire.Clus
 	return views, cmp.Or(errs...)
 }
 
-// clusters groups the URLs by the cluster that they report. ids has the one with the most URLs first.
+// clusters groups the URLs by the cluster that they report. ids begins with the cluster that has the most URLs.
 func (t joinTarget) clusters(views []wire.Cluster) (ids []string, urls map[string][]string) {
 	urls = map[string][]string{}
 	for i, v := range views {
@@ -146,8 +146,8 @@ func (t joinTarget) clusterID(ctx context.Context) (string, error) {
 	return "", cmp.Or(ctx.Err(), err)
 }
 
-// join asks for membership, unless the URLs lead to different clusters. It first tries a URL that knows a leader. Any
-// other would hold the request for its --leader-wait.
+// join asks for membership, unless the URLs lead to different clusters. It first tries a URL whose node knows a
+// leader, because any other node would hold the request for its --leader-wait.
 func (t joinTarget) join(ctx context.Context, j cluster.Joiner) (string, error) {
 	config, err := t.tls()
 	if err != nil {
@@ -163,7 +163,7 @@ func (t joinTarget) join(ctx context.Context, j cluster.Joiner) (string, error) 
 	}
 	add := func(c *client.Client, err error) (string, error) {
 		if err != nil {
-			return "", errors.New(err.Error()) // the same holds for the key file
+			return "", errors.New(err.Error()) // not a refusal: the key file may be in the middle of a rotation
 		}
 		defer c.Close()
 		return c.AddNode(ctx, wire.AddNode{

@@ -54,7 +54,7 @@ func (t vacancyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// hasNoBackend reports whether resp is from an HTTP load balancer without a node to offer.
+// hasNoBackend reports whether resp is from an HTTP load balancer that has no node to forward to.
 func hasNoBackend(resp *http.Response) bool {
 	return (resp.StatusCode == http.StatusBadGateway || resp.StatusCode == http.StatusServiceUnavailable) &&
 		!strings.HasPrefix(resp.Header.Get("Content-Type"), "application/problem+json")

@@ -38,7 +38,7 @@ func newKubernetesAPI(url, credentials string) (*kubernetesAPI, error) {
 	}, nil
 }
 
-// kubernetesObject has the fields that the record needs, or the message of an error.
+// kubernetesObject has the fields that formedRecord needs, or the message of an error.
 type kubernetesObject struct {
 	Message  string `json:"message"`
 	Metadata struct {
@@ -51,7 +51,7 @@ type kubernetesObject struct {
 	} `json:"spec"`
 }
 
-// call returns an object in the pod's namespace.
+// call sends a request for an object in the pod's namespace, and returns the object in the response.
 func (k *kubernetesAPI) call(ctx context.Context, method, group, object string, body []byte) (got kubernetesObject, _ error) {
 	url := fmt.Sprintf("%s/%s/namespaces/%s/%s", k.url, group, k.namespace, object)
 	request, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))

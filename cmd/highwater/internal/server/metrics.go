@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/version"
 )
 
-// newRegistry returns a registry with the process's metrics. Each node has its own.
+// newRegistry returns a registry with the process's metrics. Each node has its own registry.
 func newRegistry(logs io.Writer) *prometheus.Registry {
 	registry := prometheus.NewRegistry()
 	build := prometheus.NewGauge(prometheus.GaugeOpts{
@@ -27,7 +27,7 @@ func newRegistry(logs io.Writer) *prometheus.Registry {
 	return registry
 }
 
-// addDroppedLines counts the lines that did not reach logs, if that is buffered.
+// addDroppedLines exports the number of lines that did not reach logs, if logs is a buffered writer.
 func addDroppedLines(registry *prometheus.Registry, logs io.Writer) {
 	if buffer, ok := logs.(*logbuf.Writer); ok {
 		registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{

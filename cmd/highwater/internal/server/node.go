@@ -45,7 +45,7 @@ type apiConfig struct {
 	TLS             *tls.Config   // nil: plain HTTP
 	Keys            *auth.Keys    // nil: no authentication
 	Issuers         *oidc.Fetcher // required with Keys
-	Audit           io.Writer     // nil: none
+	Audit           io.Writer     // nil: no audit log
 	NoAuditRenewals bool
 	NoSockets       bool
 	Profiling       bool
@@ -77,13 +77,13 @@ func startNode(ctx context.Context, config cluster.Config, api apiConfig) (*Node
 		api.Listener.Close()
 		return nil, err
 	}
-	if opened.HasStoredPause() { // the cluster has observed it from the start, and the API does not serve yet
+	if opened.HasStoredPause() { // the cluster node has been paused since it opened, and the API does not serve yet
 		pause.begin()
 	}
 	api.Metrics.MustRegister(opened)
 	addTolerance(api.Metrics, opened.Status)
 	n := &Node{cluster: opened, logger: config.Logger, failed: make(chan error, 1), stopping: make(chan struct{})}
-	if api.Keys != nil { // only now is the data directory locked
+	if api.Keys != nil { // the verifier uses the data directory, which is locked only now
 		n.tokens = oidc.New(oidc.Config{
 			Dir: config.DataDir, Fetcher: api.Issuers, Now: config.Now, Logger: config.Logger,
 		})
@@ -123,7 +123,7 @@ func startNode(ctx context.Context, config cluster.Config, api apiConfig) (*Node
 // authority adapts a node to httpapi.Authority.
 type authority struct {
 	*cluster.Node
-	voter *atomic.Bool // see Ready
+	voter *atomic.Bool // whether Ready has seen this node as a voter
 	pause *pause
 }
 

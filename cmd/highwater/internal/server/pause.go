@@ -14,7 +14,8 @@ import (
 // SeePaused refers an operator to the manual.
 const SeePaused = "see Nodes are paused in docs/incidents.md"
 
-// errPaused is no-leader because every released client takes that as not applied, and tries another node.
+// errPaused has the code no-leader, because every released client takes that code as not applied, and tries another
+// node.
 var errPaused = &lease.Error{
 	Code: lease.CodeNoLeader, Applied: lease.AppliedNo, Detail: "grants are paused on this node", Procedure: SeePaused,
 }

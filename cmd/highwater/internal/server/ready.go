@@ -7,8 +7,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Ready also requires the node to be a voter. Rolling updates and disruption budgets stop another node as soon as this
-// one is ready. The cluster's own check cannot require it, because only a ready node is promoted.
+// Ready adds to the cluster's check that the node must be a voter. Rolling updates and disruption budgets stop
+// another node as soon as this node is ready. The cluster's own check cannot require a vote, because only a ready
+// node is promoted.
 func (a authority) Ready() error {
 	if err := a.Node.Ready(); err != nil || a.voter.Load() {
 		return err
@@ -18,6 +19,6 @@ func (a authority) Ready() error {
 	if !slices.ContainsFunc(seen.Nodes, isOwnVote) {
 		return &lease.Error{Code: lease.CodeNoLeader, Detail: "the node is not a voter yet", Leader: seen.Leader}
 	}
-	a.voter.Store(true) // every event stream asks regularly, and a node loses its vote only by stopping
+	a.voter.Store(true) // cached: every event stream asks regularly, and a node loses its vote only by stopping
 	return nil
 }

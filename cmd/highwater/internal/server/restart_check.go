@@ -26,7 +26,7 @@ type restartCheck struct {
 	config  *Config
 	sources tlsSources
 	logger  hclog.Logger
-	problem atomic.Pointer[string] // nil if there is none
+	problem atomic.Pointer[string] // nil if the last check passed
 }
 
 func (c *restartCheck) watch(ctx context.Context) {
@@ -73,7 +73,8 @@ func (c *restartCheck) check() error {
 	return nil
 }
 
-// checkAuditFile creates nothing, so that it cannot race with log rotation.
+// checkAuditFile fails if the audit log cannot be written. It creates nothing, so that it cannot race with log
+// rotation.
 func checkAuditFile(path string) error {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_APPEND, 0)
 	if err == nil {

@@ -33,8 +33,8 @@ type tlsSource struct {
 	// check, if set, returns why peers would reject a version of the files.
 	check func(*tls.Config) error
 
-	// Only the goroutine that calls reload and remind uses these.
-	stamps   [3]os.FileInfo // of the files at the last reload; nil for a missing one
+	// Only the goroutine that calls reload and remind uses the following fields.
+	stamps   [3]os.FileInfo // each file's metadata at the last reload; nil for a missing file
 	retryAt  time.Time      // when to reconsider a certificate that was not adopted
 	failure  string         // why the files could not be loaded at the last reload
 	remindAt time.Time
@@ -62,14 +62,14 @@ func (s *tlsSource) load() (*loadedTLS, error) {
 	}
 	pair := config.Certificates[0]
 	roots := config.RootCAs
-	if s.port != "cluster" { // its CA file verifies clients, not the node
+	if s.port != "cluster" { // this port's CA file verifies clients, not the node
 		roots = issuerOf(pair)
 	}
 	return &loadedTLS{config, pair.Leaf, firstToExpire(pair, roots)}, nil
 }
 
-// issuerOf returns a pool with the certificate that follows the leaf, if any. Every client needs that one, whereas
-// later ones may be cross-signatures that only some use.
+// issuerOf returns a pool with the certificate that follows the leaf, if any. Every client needs that certificate,
+// whereas later certificates may be cross-signatures that only some clients use.
 func issuerOf(pair tls.Certificate) *x509.CertPool {
 	pool := x509.NewCertPool()
 	if len(pair.Certificate) > 1 {
@@ -126,7 +126,8 @@ func stampsOf(f setting.TLSFiles) (stamps [3]os.FileInfo) {
 	return stamps
 }
 
-// unchanged also notices a file that was replaced by one with the same size and time.
+// unchanged reports whether a and b describe the same version of a file. It also notices a replacement with the same
+// size and time.
 func unchanged(a, b os.FileInfo) bool {
 	if a == nil || b == nil {
 		return a == b
@@ -147,8 +148,8 @@ func (s *tlsSource) watch(ctx context.Context) {
 	}
 }
 
-// reload adopts the files if they have changed. It keeps the previous ones if the new ones cannot be read, as between
-// the replacement of a certificate and that of its key, or if only the previous ones work now.
+// reload adopts the files if they have changed. It keeps the previous version if the new files cannot be read, as
+// when a certificate has been replaced but its key has not, or if only the previous version works now.
 //
 // Files that failed are read again every time, because a repair such as chown need not change their stamps.
 func (s *tlsSource) reload(now time.Time) {
@@ -174,7 +175,7 @@ func (s *tlsSource) reload(now time.Time) {
 		}
 	case rejection != nil:
 		s.logger.Error("other nodes would reject the new certificate; keeping the previous certificates", "error", rejection)
-		s.retryAt = s.loaded.Load().expiring.NotAfter // then there is nothing to lose
+		s.retryAt = s.loaded.Load().expiring.NotAfter // once the current certificate has expired, there is nothing to lose
 	default:
 		s.loaded.Store(loaded)
 		s.remindAt = now
@@ -229,7 +230,7 @@ func (s *tlsSource) remind(now time.Time) {
 // current returns the configuration for a new connection.
 func (s *tlsSource) current() *tls.Config { return s.loaded.Load().Config }
 
-// server returns a listener's configuration, which uses the current one for each connection.
+// server returns a listener's configuration, which calls current for each connection.
 func (s *tlsSource) server() *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS12,
@@ -253,7 +254,7 @@ func ProxyTLS(
 	return source.server(), expiry, func() { cancel(); watcher.Wait() }, nil
 }
 
-// tlsSources are those of one node.
+// tlsSources holds a tlsSource for each of a node's ports that uses TLS.
 type tlsSources []*tlsSource
 
 // firstExpiry implements [cluster.Config.Expiry].
