@@ -32,7 +32,7 @@ func s3Client(ctx context.Context, sdkHTTP config.HTTPClient) (*minio.Client, er
 	}
 	profile, err := loadProfile(ctx, env, sdkHTTP)
 	var creds *credentials.Credentials
-	if keys := env.Credentials; keys.HasKeys() { // they take precedence, even over an invalid profile
+	if keys := env.Credentials; keys.HasKeys() { // keys in the environment take precedence, even over an invalid profile
 		trim := strings.TrimSpace
 		creds = credentials.NewStaticV4(trim(keys.AccessKeyID), trim(keys.SecretAccessKey), trim(keys.SessionToken))
 		err = nil
@@ -53,7 +53,7 @@ func s3Client(ctx context.Context, sdkHTTP config.HTTPClient) (*minio.Client, er
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || strings.Trim(u.Path, "/") != "" {
 		return nil, lease.BadRequest("AWS_ENDPOINT_URL_S3", "must be http://host:port or https://host:port")
 	}
-	// Without a region minio looks up the bucket's, which may differ from the profile's.
+	// Without a region, minio looks up the bucket's region, which may differ from the profile's.
 	client, err := minio.New(u.Host, &minio.Options{
 		Creds: creds, Secure: u.Scheme == "https", Region: strings.TrimSpace(env.Region),
 	})

@@ -11,20 +11,22 @@ import (
 // kind describes one kind of target.
 type kind struct {
 	name   string
-	tables bool // it guards SQL tables, and takes the options about them
-	evicts bool // it can end the session of a stalled holder, and takes --no-evict
+	tables bool // whether the kind guards SQL tables, and takes the options about them
+	evicts bool // whether the kind can end a stalled holder's session, and takes --no-evict
 
 	unsupported error // why this platform lacks the kind; the other fields are then empty
 
-	// zero has the type that open returns, so that a command that it lacks is refused without connecting.
+	// zero is an empty guard of the type that open returns, so that a command that the type lacks is refused without
+	// connecting.
 	zero guard
 	open func(ctx context.Context, target string) (guard, error)
 	// check validates a target without connecting.
 	check func(ctx context.Context, target string) error
-	// probe makes connections of its own, which the caller closes.
+	// probe returns the target for the conformance check. The result has connections of its own, so the caller must
+	// close it.
 	probe func(ctx context.Context, target string) (conform.Target, error)
 
-	// These may be nil.
+	// The following fields may be nil.
 	notInstalled error // the package's ErrNotInstalled
 	plan         func(InstallOptions) (string, error)
 	planRemoval  func(fence.UninstallScript) (string, error)
@@ -53,7 +55,7 @@ type guard interface {
 	raise(ctx context.Context, resource string, to lease.Token) (int64, error)
 	// above lists the stored marks that are larger than limit, including the minimum mark.
 	above(ctx context.Context, limit lease.Token) ([]fence.NamedMark, error)
-	// reset lowers marks, records that, and returns those that it lowered.
+	// reset lowers marks, records the reset, and returns the marks that it lowered.
 	reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, error)
 	// seal presents the tokens of ctx, with a writer's privileges.
 	seal(ctx context.Context) error
@@ -61,7 +63,7 @@ type guard interface {
 	close(ctx context.Context, operation error) error
 }
 
-// Only some guards implement these.
+// Only some guards implement the following interfaces.
 type (
 	installer interface {
 		install(ctx context.Context, o InstallOptions) (Installation, error)
@@ -76,7 +78,8 @@ type (
 	pruner interface {
 		prune(ctx context.Context, p fence.Prune) (fence.Pruned, error)
 	}
-	// markReader returns a mark and its location. For other guards, the probe is asked.
+	// markReader returns a mark and its location. For a guard without this interface, the kind's probe reads the
+	// mark.
 	markReader interface {
 		mark(ctx context.Context, resource string) (fence.Mark, string, error)
 	}

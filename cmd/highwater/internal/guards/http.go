@@ -22,7 +22,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// httpKind is a running highwater fence proxy, which is reached through transport.
+// httpKind returns the kind for a running highwater fence proxy, which is reached through transport.
 func httpKind(transport http.RoundTripper) kind {
 	return kind{
 		name: "an HTTP service", zero: httpGuard{},
@@ -73,7 +73,7 @@ func (g httpGuard) reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark,
 	return asAdmin(g.remote, func(remote fencehttp.Remote) ([]fence.NamedMark, error) { return remote.Reset(ctx, r) })
 }
 
-// errUnlisted means that a proxy did not list its marks. It may still report the highest one.
+// errUnlisted means that a proxy did not list its marks. The proxy may still report its highest mark.
 var errUnlisted = errors.New("cannot list the marks")
 
 // asAdmin runs an operation that needs the admin key.
@@ -88,7 +88,8 @@ func asAdmin[T any](remote fencehttp.Remote, do func(fencehttp.Remote) (T, error
 	return result, err
 }
 
-// httpRemote takes the admin key from the environment, because other users can read a command line.
+// httpRemote returns the client of a proxy. It takes the admin key from the environment, because other users can read
+// a command line.
 func httpRemote(target string, transport http.RoundTripper) fencehttp.Remote {
 	key := textfile.CleanSetting(os.Getenv("HIGHWATER_FENCE_KEY"))
 	return fencehttp.Remote{URL: strings.TrimSuffix(target, "/"), Key: key, HTTP: &http.Client{Transport: transport}}
@@ -126,7 +127,7 @@ func (g httpGuard) status(ctx context.Context) (Report, error) {
 // httpProbe gives the conformance check a proxy's marks. The write paths come from --paths.
 type httpProbe struct {
 	remote            fencehttp.Remote
-	http.RoundTripper // for those paths
+	http.RoundTripper // sends the requests to the write paths
 }
 
 func (p httpProbe) About(ctx context.Context) (conform.About, error) {

@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// redialAfter is how long a dial may go unanswered before another one starts.
+// redialAfter is how long a dial may go unanswered before another dial starts.
 const redialAfter = 2 * time.Second
 
-// proxyTransport reaches a proxy soon after its restart. A proxy that is stopping ignores attempts to connect, and Linux
-// repeats one ever more rarely: after 19 s, it waits until 35 s.
+// proxyTransport reaches a proxy soon after its restart. A proxy that is stopping ignores attempts to connect, and
+// Linux retries a connection ever more rarely: after the attempt at 19 s, the next is at 35 s.
 var proxyTransport = func() *http.Transport {
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.DialContext = redialing(t.DialContext)
@@ -20,8 +20,8 @@ var proxyTransport = func() *http.Transport {
 
 type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
 
-// redialing starts dials until one has a result. The earlier ones continue, because a short timeout would always fail
-// where resolving the name is slow, or its first addresses are dead.
+// redialing starts another dial every redialAfter, until any dial has a result. The earlier dials continue, because a
+// short timeout would always fail where resolving the name is slow, or the name's first addresses are dead.
 func redialing(dial dialFunc) dialFunc {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		type result struct {

@@ -35,11 +35,12 @@ func (t sealTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// isDisconnect leaves out what waiting does not repair, such as an unknown host name or a bad certificate.
+// isDisconnect reports whether err is a connection failure that a proxy's restart can cause. It excludes failures that
+// waiting does not repair, such as an unknown host name or a bad certificate.
 func isDisconnect(err error) bool {
 	_, socket := errors.AsType[*os.SyscallError](err)
 	op, _ := errors.AsType[*net.OpError](err)
-	ignored := op != nil && op.Op == "dial" && op.Timeout() // as by a proxy that is stopping
+	ignored := op != nil && op.Op == "dial" && op.Timeout() // a proxy that is stopping ignores dials
 	return socket || ignored || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
-		errors.Is(err, net.ErrClosed) || strings.Contains(err.Error(), "server closed idle connection") // net/http does not export it
+		errors.Is(err, net.ErrClosed) || strings.Contains(err.Error(), "server closed idle connection") // an unexported error of net/http
 }

@@ -40,10 +40,10 @@ type InstallOptions struct {
 // installFlag describes one flag of [InstallOptions], as it was given.
 type installFlag struct {
 	name  string
-	sets  fence.Keep      // the stored option that it replaces, if any
-	given bool            // it is on the command line
-	asks  bool            // it has a value that only some kinds support
-	kinds func(kind) bool // those kinds
+	sets  fence.Keep      // the stored option that the flag replaces, if any
+	given bool            // whether the flag is on the command line
+	asks  bool            // whether the flag has a value that only some kinds support
+	kinds func(kind) bool // reports whether a kind supports such a value
 }
 
 func (o *InstallOptions) flags() []installFlag {
@@ -91,7 +91,7 @@ func (o *InstallOptions) check(k kind) error {
 	return nil
 }
 
-// valueOf is zero if the flag is absent.
+// valueOf returns a flag's value, or the zero value if the flag is absent.
 func valueOf[T any](flag *T) (value T) {
 	if flag == nil {
 		return value
@@ -111,7 +111,7 @@ func (o *InstallOptions) keep() (keep fence.Keep) {
 	return keep &^ given
 }
 
-// operations splits the flag at commas and spaces. It is nil only if the flag is absent.
+// operations splits --operations at commas and spaces. The result is nil only if the flag is absent.
 func (o *InstallOptions) operations() []string {
 	if o.Operations == nil {
 		return nil
@@ -152,7 +152,7 @@ func (t Target) HasWriters() bool { return supports[privilegeReader](t) }
 // Installation is the result of [Target.Install].
 type Installation struct {
 	Report
-	Mode fence.Mode // in which the table was left, or "" if the installation had none
+	Mode fence.Mode // the table's mode after the installation, or "" if there was no table
 }
 
 // Install installs, upgrades or reconfigures the guard.
@@ -174,7 +174,7 @@ func (t Target) Install(ctx context.Context, o InstallOptions) (Installation, er
 	return use(ctx, t, func(g installer) (Installation, error) { return g.install(ctx, o) })
 }
 
-// withoutTable is the installation of a guard that has no tables.
+// withoutTable returns the installation of a guard that has no tables.
 func withoutTable(r Report, err error) (Installation, error) { return Installation{Report: r}, err }
 
 // modeOf returns the mode of the named table, or "" if there is no such table.

@@ -153,7 +153,7 @@ func mysqlConfig(target string) (*driver.Config, error) {
 	}
 	config := driver.NewConfig()
 	config.Timeout = connectTimeout
-	config.Logger = &driver.NopLogger{} // what went wrong is in the error
+	config.Logger = &driver.NopLogger{} // the returned error already says what went wrong
 	config.User = u.User.Username()
 	config.Passwd = password(u, "MYSQL_PWD")
 	config.DBName = strings.TrimPrefix(u.Path, "/")

@@ -36,7 +36,7 @@ var postgresKind = kind{
 		if err != nil {
 			return nil, err
 		}
-		config = conn.Config() // as Connect has adapted it to poolers
+		config = conn.Config() // Connect has adapted the configuration to poolers
 		config.RuntimeParams["client_encoding"] = "UTF8"
 		return postgresGuard{conn, stdlib.OpenDB(*config)}, nil
 	},
@@ -61,7 +61,7 @@ func postgresPlan(o InstallOptions) (string, error) {
 
 type postgresGuard struct {
 	conn *pgx.Conn
-	pool *sql.DB // for a trace; it connects on first use
+	pool *sql.DB // used only by a trace; connects on first use
 }
 
 func (g postgresGuard) install(ctx context.Context, o InstallOptions) (Installation, error) {
@@ -141,8 +141,8 @@ func (g postgresGuard) close(ctx context.Context, operation error) error {
 	return operation
 }
 
-// postgresURLError explains why the driver rejected a target. Only errors about TLS are passed on: others can
-// quote part of a password.
+// postgresURLError explains why the driver rejected a target. It includes the driver's error only if the error is about
+// TLS, because other errors can quote part of a password.
 func postgresURLError(err error) error {
 	cause := errors.Unwrap(err)
 	if cause != nil && strings.HasSuffix(err.Error(), "failed to configure TLS ("+cause.Error()+")") {

@@ -11,8 +11,9 @@ import (
 	"github.com/highwater/highwater/internal/textfile"
 )
 
-// normalizeRootCert points a PostgreSQL URL at a temporary copy of its CA file if that needs normalizing. The driver
-// accepts only a path, and skips a certificate that follows a byte order mark. Call cleanup after parsing the URL.
+// normalizeRootCert points a PostgreSQL URL at a temporary copy of its CA file, if the file's text needs normalizing.
+// The driver accepts only a path, and skips a certificate that follows a byte order mark. Call cleanup after parsing
+// the URL.
 func normalizeRootCert(target string) (normalized string, cleanup func(), err error) {
 	query, hasQuery := postgresQuery(target)
 	path := rootCertPath(query)

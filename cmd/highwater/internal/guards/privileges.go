@@ -8,7 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/printable"
 )
 
-// privileges lists what roles may do with a guard. Each element is the warning that is due when it is lost.
+// privileges lists what roles may do with a guard. Each element is the warning to show if that privilege is lost.
 type privileges []fence.Finding
 
 // privilegeReader is a guard that has writers and maintainers. A guard that cannot be read has no privileges.
@@ -30,7 +30,7 @@ func (p *privileges) addMaintainers(table string, roles []string) {
 	p.add(roles, "is no longer a maintainer of "+table+", so it cannot run maintenance on that table")
 }
 
-// without returns those that are not among the remaining ones.
+// without returns the privileges that are not in remaining.
 func (p privileges) without(remaining privileges) privileges {
 	return slices.DeleteFunc(p, func(f fence.Finding) bool { return slices.Contains(remaining, f) })
 }

@@ -99,7 +99,7 @@ func redisOptions(target string) (*goredis.Options, error) {
 		return nil, hint.With(lease.BadRequest("TARGET", "must be redis://USER:PASSWORD@HOST:PORT/DATABASE"),
 			"percent-encode @ : / ? and %% in the password")
 	}
-	u, _ := url.Parse(target) // the driver has parsed it
+	u, _ := url.Parse(target) // cannot fail, because the driver has parsed the URL
 	options.Password = password(u, "REDISCLI_AUTH")
 	options.MaxRetries = -1 // no command may run twice
 	return options, nil

@@ -19,7 +19,7 @@ type LastToken func(context.Context) (lease.Token, error)
 // raise --from-authority sets, and it locks nobody out.
 type Unissued struct {
 	LastToken lease.Token `json:"last_token"`
-	// Highest is 0 if there are none.
+	// Highest is the highest of the marks, or 0 if there are none.
 	Highest lease.Token `json:"highest"`
 	// Marks are sorted by resource, so the minimum mark comes first.
 	Marks []fence.NamedMark `json:"marks"`
@@ -55,7 +55,7 @@ func (u *Unissued) keep(wanted func(fence.NamedMark) bool) {
 }
 
 // Unissued returns the marks that the cluster has never issued, or nil. With a resource, it considers only that
-// mark and the minimum. Of a proxy that does not list its marks, it returns only the highest.
+// resource's mark and the minimum mark. For a proxy that does not list its marks, it returns only the highest mark.
 func (t Target) Unissued(ctx context.Context, resource string, lastToken LastToken) (*Unissued, error) {
 	u, err := t.unissued(ctx, lastToken)
 	switch {
@@ -108,7 +108,7 @@ type Reset struct {
 	Applied bool        `json:"applied"`
 	// Skipped counts the marks that changed during the reset, and were left alone.
 	Skipped int `json:"skipped,omitzero"`
-	// Minimum is the minimum mark, if it is too high and the reset is of one resource.
+	// Minimum is the minimum mark, if that mark is too high and the reset covers only one resource.
 	Minimum lease.Token `json:"minimum,omitzero"`
 }
 
@@ -125,8 +125,8 @@ func (t Target) PlanReset(ctx context.Context, resource, authority string, lastT
 	return r, err
 }
 
-// Reset carries out a plan. If the cluster has meanwhile reached one of the marks, its token may be in use, so
-// that mark is raised again.
+// Reset carries out a plan. If the cluster's tokens have meanwhile reached one of the lowered marks, that token may be
+// in use, so Reset raises the mark again.
 func (t Target) Reset(ctx context.Context, r Reset, lastToken LastToken) (Reset, error) {
 	r.Applied = true
 	if len(r.Marks) == 0 {

@@ -11,8 +11,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Sealer validates the target, and returns a function that seals it with a writer's privileges. Each call opens
-// its own connection, because the wait for a lease can outlast an idle one.
+// Sealer validates the target, and returns a function that seals it with a writer's privileges. Each call opens its own
+// connection, because the wait for a lease can outlast an idle connection.
 func (t Target) Sealer(ctx context.Context) (fence.SealFunc, error) {
 	return func(ctx context.Context) error {
 		return errorOf(use(ctx, t, func(g guard) (any, error) { return nil, g.seal(ctx) }))

@@ -59,7 +59,7 @@ func (g sqliteGuard) install(ctx context.Context, o InstallOptions) (Installatio
 }
 
 func (g sqliteGuard) status(ctx context.Context) (Report, error) {
-	blockers := sqliteBlockers(ctx, g.file) // before the first query opens the file
+	blockers := sqliteBlockers(ctx, g.file) // must run before the first query opens the file
 	got, err := sqlite.Status(ctx, g.db)
 	if err == nil {
 		got.Findings = append(got.Findings, trace.Findings(ctx, g.traced())...)
@@ -147,7 +147,7 @@ func checkSQLiteOptions(o InstallOptions) error {
 	return nil
 }
 
-// sqliteFile is the file of a target sqlite:FILE.
+// sqliteFile returns the file of a target sqlite:FILE.
 func sqliteFile(target string) (string, error) {
 	file := strings.TrimPrefix(target, "sqlite:")
 	if file == "" || strings.HasPrefix(file, "//") {

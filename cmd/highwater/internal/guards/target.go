@@ -89,7 +89,8 @@ func (t Target) String() string {
 	return scheme + "://" + user + place
 }
 
-// password returns a URL's password, even if that is empty, or else the variable that the store's own client reads.
+// password returns a URL's password, even an empty one. If the URL has none, it returns the value of variable, which
+// the store's own client reads.
 func password(u *url.URL, variable string) string {
 	if given, ok := u.User.Password(); ok {
 		return given
@@ -122,8 +123,8 @@ func (t Target) Verify(ctx context.Context) (Report, error) {
 	return use(ctx, t, func(g guard) (Report, error) { return g.verify(ctx) })
 }
 
-// Floor returns the highest mark. Its callers rely on that to be above every token in use, so it never suggests
-// installing a guard, which would have no marks.
+// Floor returns the highest mark. Its callers rely on the result being above every token in use, so its errors never
+// suggest installing a guard, which would have no marks.
 func (t Target) Floor(ctx context.Context) (lease.Token, error) {
 	mark, err := use(ctx, t, func(g guard) (lease.Token, error) { return g.floor(ctx) })
 	if errors.Is(err, t.kind.notInstalled) {
@@ -147,7 +148,7 @@ func (t Target) Prune(ctx context.Context, p fence.Prune) (fence.Pruned, error) 
 	return use(ctx, t, func(g pruner) (fence.Pruned, error) { return g.prune(ctx, p) })
 }
 
-// Probe connects the conformance check. The caller closes the result.
+// Probe connects to the target for the conformance check. The caller closes the result.
 func (t Target) Probe(ctx context.Context) (conform.Target, error) { return t.kind.probe(ctx, t.text) }
 
 // Mark reads one resource's mark.
