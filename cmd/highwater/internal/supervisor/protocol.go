@@ -11,25 +11,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// order is a message to the watchdog. The first one starts the job.
+// order is a message to the watchdog. The first order starts the job.
 type order struct {
 	Job      *Job
 	OwnGroup bool // start the job in a new process group
 
-	Deadline time.Duration // of the lease, on the clock of now
+	Deadline time.Duration // the lease's deadline, on the clock that now reads
 	Stop     bool          // the lease will not be renewed again
 
-	Signal    syscall.Signal // to forward, if not zero
+	Signal    syscall.Signal // a signal to forward, or zero
 	SkipGroup bool           // the caller's process group has already received Signal
 }
 
-// report is a message from the watchdog. It sends one when it is ready, one with PID, and one with Done.
+// report is a message from the watchdog. The watchdog sends an empty report when it is ready, then a report with PID,
+// and finally a report with Done.
 type report struct {
 	PID int
 
 	Done   bool
 	Result Result
-	Signal syscall.Signal // that killed the command
+	Signal syscall.Signal // the signal that killed the command
 	Errno  syscall.Errno  // why the command did not start
 }
 

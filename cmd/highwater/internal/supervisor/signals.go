@@ -42,7 +42,7 @@ var ignored = func() (set signalSet) {
 	return set
 }()
 
-// catchSignals subscribes to the forwarded signals. Those that were ignored stay ignored, in child processes too.
+// catchSignals subscribes to the forwarded signals. Signals that were ignored stay ignored, in child processes too.
 func catchSignals() chan os.Signal {
 	signals := make(chan os.Signal, 16)
 	for _, sig := range forwarded {

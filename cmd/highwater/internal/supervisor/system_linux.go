@@ -51,7 +51,7 @@ func listProcesses() ([]process, error) {
 }
 
 func findProcess(pid int) (process, bool) {
-	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid)) // empty if it is gone
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid)) // empty if the process is gone
 	return parseStat(pid, string(stat))
 }
 
@@ -74,7 +74,7 @@ func parseStat(pid int, stat string) (process, bool) {
 	}, true
 }
 
-// isIgnored also knows the job control signals, which signal.Ignored does not.
+// isIgnored reports whether this process ignores sig. Unlike signal.Ignored, it also knows the job control signals.
 func isIgnored(sig syscall.Signal) bool { return readSignalSet(os.Getpid(), "SigIgn").has(sig) }
 
 // readSignalSet returns a field of proc_pid_status(5), or the empty set if the process is gone.

@@ -20,7 +20,7 @@ const (
 type process struct {
 	pid, parent, group, session int
 	name                        string
-	exited                      bool // but not yet reaped
+	exited                      bool // the process has exited, but has not been reaped
 }
 
 func everyProcess(process) bool { return true }
@@ -29,7 +29,7 @@ func everyProcess(process) bool { return true }
 type tree struct {
 	group     int       // the job's own process group, or zero
 	excluded  []int     // descendants that are not part of the job
-	signalled []process // the members at the last signal, which may have orphaned them
+	signalled []process // the members at the last signal, which may have become orphans since
 }
 
 // excludeExisting leaves out the current descendants, such as the agent in "agent & exec highwater lock".
@@ -77,7 +77,7 @@ func (t *tree) signal(sig syscall.Signal, selected func(process) bool) (empty bo
 		switch {
 		case !selected(p):
 		case t.group == 0 || p.group != t.group:
-			_ = syscall.Kill(p.pid, sig) // it may have exited
+			_ = syscall.Kill(p.pid, sig) // the process may have exited
 		case !groupDone:
 			groupDone = true
 			_ = syscall.Kill(-t.group, sig) // also reaches processes forked since the scan

@@ -13,22 +13,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pollInterval bounds the reaction to what has no event: a resume from system suspend, and a call to setsid.
+// pollInterval bounds the delay in noticing changes that cause no event: a resume from system suspend, and a call to
+// setsid.
 const pollInterval = 100 * time.Millisecond
 
 // watchdog is the parent of the command.
 type watchdog struct {
 	Job
 	job            tree
-	group, session int // of the caller
+	group, session int // the caller's process group and session
 
-	pid       int // of the command; zero once it is reaped
+	pid       int // the command's PID; zero once the command is reaped
 	status    syscall.WaitStatus
-	straggler process // last seen running after the command exited
+	straggler process // the process last seen running after the command exited
 
 	deadline    time.Duration
 	terminating bool
-	leftBehind  *LeftBehind // when the termination began
+	leftBehind  *LeftBehind // the straggler when the termination began, if any
 }
 
 // runWatchdog is the watchdog process. It must run on the main thread, to which the parent-death signal is tied.
@@ -36,7 +37,7 @@ func runWatchdog(fd int) {
 	syscall.CloseOnExec(fd)
 	conn := os.NewFile(uintptr(fd), "supervisor")
 	reports, orders := gob.NewEncoder(conn), receive[order](conn)
-	send := func(r report) { _ = reports.Encode(r) } // a dead caller closes orders
+	send := func(r report) { _ = reports.Encode(r) } // if the caller is dead, orders closes
 
 	// Until the job starts we are in the caller's process group, and must survive its signals.
 	catchSignals()
@@ -75,8 +76,8 @@ func (w *watchdog) start(ownGroup bool) (err error) {
 	if !ownGroup {
 		attr.Sys.Pgid = w.group
 	}
-	// The command can run before we are scheduled again, so a signal to the caller's group must miss us from here on.
-	// A group that belongs to an outer PID namespace has no ID here: the command can only inherit it.
+	// The command can run before the watchdog is scheduled again, so from here on a signal to the caller's group must
+	// miss the watchdog. A group that belongs to an outer PID namespace has no ID here: the command can only inherit it.
 	if ownGroup || w.group != 0 {
 		if err := leaveGroup(); err != nil {
 			return err
@@ -84,7 +85,7 @@ func (w *watchdog) start(ownGroup bool) (err error) {
 		attr.Sys.Setpgid = true
 	}
 	w.pid, err = syscall.ForkExec(w.Path, w.Args, attr)
-	if err == syscall.ENOEXEC { // as execvp(3) does
+	if err == syscall.ENOEXEC { // fall back to the shell, as execvp(3) does
 		w.pid, err = syscall.ForkExec("/bin/sh", append([]string{"/bin/sh", w.Path}, w.Args[1:]...), attr)
 	}
 	if err != nil {
@@ -93,13 +94,14 @@ func (w *watchdog) start(ownGroup bool) (err error) {
 	if ownGroup {
 		w.job.group = w.pid
 	}
-	// The command has inherited the session, so we can leave that too. A parent elsewhere in the same session keeps
-	// the job's group from being orphaned, and Ctrl-Z would then stop it even with no shell to resume it.
+	// The command has inherited the session, so the watchdog can leave the session too. A parent elsewhere in the same
+	// session keeps the job's group from being orphaned, and Ctrl-Z would then stop the job even with no shell to resume
+	// it.
 	_, _ = syscall.Setsid() // fails only for a group leader
 	return nil
 }
 
-// leaveGroup moves this process to a new process group. A short-lived child creates the group, because its leader
+// leaveGroup moves this process to a new process group. A short-lived child creates the group, because a group's leader
 // cannot call setsid.
 func leaveGroup() error {
 	leader := watchdogCommand(noOrders)
@@ -208,7 +210,7 @@ func (w *watchdog) finished() bool {
 			return false
 		}
 		members, err := w.job.members()
-		if err != nil || children && len(members) == 0 { // the process table hides some of ours
+		if err != nil || children && len(members) == 0 { // the process table hides some of our descendants
 			return false
 		}
 		for _, p := range members {
@@ -223,7 +225,7 @@ func (w *watchdog) finished() bool {
 
 func (w *watchdog) needsLease(p process) bool { return w.terminating || !w.detached(p) }
 
-// stragglerRuns saves a scan of the whole process table at each poll.
+// stragglerRuns reports whether the straggler still runs. It saves a scan of the whole process table at each poll.
 func (w *watchdog) stragglerRuns() bool {
 	p, ok := findProcess(w.straggler.pid)
 	return ok && p == w.straggler

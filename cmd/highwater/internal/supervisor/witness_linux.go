@@ -8,15 +8,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// witness tells a signal sent to our process group (Ctrl-C, "kill %1") from one sent to this process alone. A job in
-// the same group already has the former, and many programs skip their cleanup on a second one.
+// witness distinguishes a signal sent to our process group (Ctrl-C, "kill %1") from a signal sent to this process
+// alone. A job in the same group has already received the former, and many programs skip their cleanup on a second
+// signal.
 //
 // A signal does not carry that distinction. So an idle cat(1) sits in the group with the signals blocked, and they
 // show up as pending there. It cannot be this executable, because the Go runtime unblocks them. Without cat, every
 // signal is forwarded.
 type witness struct {
 	cat  *exec.Cmd
-	seen signalSet // by earlier cats, and not yet asked about
+	seen signalSet // signals that earlier cat processes saw, and that nobody has asked about
 }
 
 func newWitness() *witness {
@@ -39,7 +40,7 @@ func newWitness() *witness {
 	return &witness{}
 }
 
-// received reports whether the group has received sig since the last call for it.
+// received reports whether the group has received sig since the last call with the same signal.
 func (w *witness) received(sig syscall.Signal) bool {
 	next := newWitness() // a pending signal cannot be cleared from outside
 	seen := w.close()
