@@ -31,7 +31,7 @@ type Database interface {
 
 const truncate = "truncate"
 
-// operations ends with the one for which only PostgreSQL has a trigger.
+// operations ends with truncate, for which only PostgreSQL has a trigger.
 var (
 	operations    = []string{"insert", "update", "delete", truncate}
 	rowOperations = operations[:3]

@@ -34,7 +34,7 @@ func (m mysql) lock(ctx context.Context) (held, error) {
 	if err != nil {
 		return held{}, err
 	}
-	// It waits briefly, because the server may not have noticed yet that the previous trace was killed.
+	// The lock waits briefly, because the server may not have noticed yet that the previous trace was killed.
 	lock := fmt.Sprint("fence_trace_", crc32.ChecksumIEEE([]byte(name)))
 	var mine bool
 	if err := conn.QueryRowContext(ctx, "SELECT GET_LOCK(?, 1)", lock).Scan(&mine); err != nil || !mine {
@@ -44,7 +44,7 @@ func (m mysql) lock(ctx context.Context) (held, error) {
 	return held{ping: conn.PingContext, release: func() { conn.Close(); m.reconnect() }}, nil
 }
 
-// check tries the privileges without which a trigger would reject writes, or the log could not be removed.
+// check tests the privileges without which a trigger would reject writes, or the log could not be removed.
 func (m mysql) check(ctx context.Context) (name string, err error) {
 	var guarded bool
 	err = m.scan(ctx, "SELECT DATABASE(), COUNT(*) > 0 FROM fence.protected WHERE table_schema = DATABASE()", &name, &guarded)
@@ -77,8 +77,8 @@ func isMissing(err error) bool {
 
 const mysqlTriggers = "information_schema.TRIGGERS WHERE TRIGGER_NAME REGEXP '^fence_trace_[0-9]+$'"
 
-// tables identifies a table's storage by its IDs in InnoDB's dictionary, one for each partition. The joins are made
-// here, because information_schema ignores the case of names.
+// tables identifies a table's storage by its IDs in InnoDB's dictionary, one for each partition. The results are joined
+// in Go, because information_schema ignores the case of names.
 func (m mysql) tables(ctx context.Context) (all []table, err error) {
 	var key, value string
 	triggers, storage := map[string]string{}, map[string]string{}
@@ -120,7 +120,7 @@ func (m mysql) tables(ctx context.Context) (all []table, err error) {
 
 func (mysql) log() string { return "fence_trace_log" }
 
-// The key is no AUTO_INCREMENT column, whose lock would make writers wait for each other.
+// The primary key is not an AUTO_INCREMENT column, whose lock would make writers wait for each other.
 func (mysql) createLog() []string {
 	return []string{
 		"CREATE TABLE fence_trace_log (id BIGINT UNSIGNED PRIMARY KEY, " + logColumns + ") ENGINE=InnoDB CHARSET=utf8mb4",
@@ -130,9 +130,9 @@ func (mysql) createLog() []string {
 
 func (mysql) dropLog() []string { return []string{"DROP TABLE IF EXISTS fence_trace_log"} }
 
-// mysqlTrigger has the guard check the session's latest claim. A failed check is slow, so it is remembered for the rest
-// of the statement. SELECT … INTO does that, because a SET can end a claim. The errors 1146 and 1305 mean that the log
-// or the guard was dropped after a trace was killed.
+// mysqlTrigger has the guard check the session's latest claim. A failed check is slow, so the failure is remembered for
+// the rest of the statement. SELECT … INTO stores it, because a SET can end a claim. The errors 1146 and 1305 mean that
+// the log or the guard was dropped after a trace was killed.
 //
 // A rollback to a savepoint can release the mark's lock, and leave the claim. The guard's check would lock the mark again,
 // which nothing does without a trace. Only MySQL shows whether the lock is still held.
@@ -170,7 +170,7 @@ func (mysql) createTriggers(t table, first int) (all []string) {
 	return all
 }
 
-// objects covers the server if the connection has no application's database, as fence status does.
+// objects covers the whole server if the connection has no application's database, as fence status does.
 func (mysql) objects() string {
 	const inScope = "(IFNULL(DATABASE(), 'fence') = 'fence' OR CAST(%s AS BINARY) = DATABASE())"
 	return "SELECT CONCAT(TRIGGER_SCHEMA, '.', EVENT_OBJECT_TABLE), CONCAT('DROP TRIGGER ', TRIGGER_NAME) FROM " +

@@ -9,7 +9,7 @@ import (
 // queryTimeout ends the wait for a server that has stopped responding.
 const queryTimeout = 5 * time.Minute
 
-// pool runs each call in a transaction that begins with the statement setup, if there is one.
+// pool runs each call in a transaction, which begins with the statement in setup unless setup is empty.
 type pool struct {
 	db    *sql.DB
 	setup string
@@ -45,7 +45,7 @@ func (p pool) exec(ctx context.Context, statements ...string) error {
 	})
 }
 
-// each scans every row of a query, and then calls row.
+// each runs a query. For every row, it scans the columns to the pointers in into, and then calls row.
 func (p pool) each(ctx context.Context, query string, into []any, row func()) error {
 	return p.transact(ctx, true, func(ctx context.Context, tx *sql.Tx) error {
 		rows, err := tx.QueryContext(ctx, query)

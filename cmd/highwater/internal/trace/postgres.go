@@ -25,14 +25,14 @@ const (
 	postgresPrivileges = "connect as a superuser, or as the tables' owner with CREATE on the database"
 )
 
-// lock holds an advisory lock in a transaction, which pins a pooler's connection. That has no snapshot, so it does not
-// delay VACUUM or CREATE INDEX CONCURRENTLY.
+// lock holds an advisory lock in a transaction, which pins a pooler's connection. The transaction has no snapshot, so
+// it does not delay VACUUM or CREATE INDEX CONCURRENTLY.
 func (p postgres) lock(ctx context.Context) (held, error) {
 	tx, err := p.db.BeginTx(ctx, nil)
 	if err != nil {
 		return held{}, err
 	}
-	// It waits briefly, because the server may not have noticed yet that the previous trace was killed.
+	// The lock waits briefly, because the server may not have noticed yet that the previous trace was killed.
 	_, err = tx.ExecContext(ctx, p.setup+`; SET LOCAL lock_timeout = '1s';
 		SELECT set_config(name, '0', true) FROM pg_settings
 		 WHERE name IN ('idle_in_transaction_session_timeout', 'transaction_timeout');

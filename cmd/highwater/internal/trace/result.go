@@ -32,12 +32,12 @@ type Write struct {
 	Operation    string `json:"operation"`
 	WithToken    int64  `json:"with_token"`
 	WithoutToken int64  `json:"without_token"`
-	// Roles and Statement describe the writes without a token, where the database tells.
+	// Roles and Statement describe the writes without a token, if the database reports them.
 	Roles     []string `json:"roles,omitempty"`
 	Statement string   `json:"statement,omitempty"`
 }
 
-// doubt adds a cause, unless it is nil.
+// doubt records a reason why writes may be missing, unless cause is nil.
 func (r *Result) doubt(cause error) {
 	if cause != nil {
 		r.Causes = append(r.Causes, cause.Error())

@@ -9,11 +9,11 @@ import (
 
 // table is one of the application's tables.
 type table struct {
-	name         string   // as reported
-	schema, bare string   // without quotes
+	name         string   // the name that the result shows
+	schema, bare string   // the schema and the table's own name, without quotes
 	ancestors    []string // the names of the tables through which its rows can be written, the most distant first
-	obstacle     string   // why it cannot be watched, if so
-	triggers     string   // identifies the trace's triggers on it; empty if it has none
+	obstacle     string   // why the table cannot be watched, or ""
+	triggers     string   // identifies the trace's triggers on the table; empty if it has none
 	storage      string   // changes with a TRUNCATE that fires no trigger
 }
 

@@ -66,9 +66,9 @@ func Run(ctx context.Context, d Database, o Options) (Result, error) {
 // trace is one run.
 type trace struct {
 	Database
-	ignored []string // names
-	watched []table  // their positions give the triggers' numbers
-	before  []table  // all that are not ignored, once the triggers were in place
+	ignored []string // the names of the ignored tables
+	watched []table  // the tables with triggers; a table's index gives its triggers' numbers
+	before  []table  // every table that is not ignored, as listed once the triggers were in place
 	result  Result
 }
 
@@ -122,7 +122,7 @@ func (t *trace) addTriggers(ctx context.Context) error {
 	return err
 }
 
-// compareTables records what happened to the tables that their triggers could not see.
+// compareTables records the changes to the tables that their triggers could not see.
 func (t *trace) compareTables(ctx context.Context) error {
 	t.reconnect()
 	after, err := t.tables(ctx)
@@ -154,7 +154,7 @@ func (t *trace) compareTables(ctx context.Context) error {
 	return err
 }
 
-// finish reads the log after it has removed the triggers, because that waits for the open transactions.
+// finish removes the triggers before it reads the log, because the removal waits for the open transactions.
 func (t *trace) finish(ctx context.Context) {
 	err := removeTriggers(ctx, t)
 	t.result.doubt(t.readLog(ctx))
@@ -202,7 +202,7 @@ type held struct {
 	release func()
 }
 
-// keepAlive uses the lock's connection every second, and closes lost if that fails. stop tries it a last time.
+// keepAlive pings the lock's connection every second, and closes lost if a ping fails. stop pings a last time.
 func (h held) keepAlive() (lost <-chan struct{}, stop func() error) {
 	stopping, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
