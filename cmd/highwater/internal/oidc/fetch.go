@@ -22,7 +22,7 @@ const (
 	discoveryPath = "/.well-known/openid-configuration"
 	// fetchTimeout covers both the discovery document and the keys.
 	fetchTimeout = 10 * time.Second
-	// maxDocument limits each of them, in bytes.
+	// maxDocument limits the size of the discovery document and of the key set, in bytes.
 	maxDocument  = 1 << 20
 	maxRedirects = 3
 )
@@ -31,7 +31,7 @@ const (
 type Fetcher struct {
 	// CAFile, if set, holds CAs that are trusted in addition to the system's.
 	CAFile string
-	// Kubernetes, if set, serves the keys of its own issuer.
+	// Kubernetes, if set, fetches the keys of the Kubernetes cluster's own issuer.
 	Kubernetes *Kubernetes
 }
 

@@ -15,10 +15,10 @@ import (
 
 // timing bounds the rate of an issuer's fetches.
 type timing struct {
-	refresh            time.Duration // between fetches that succeed
-	minRetry, maxRetry time.Duration // after a failure; the delay doubles from one to the other
-	demand             time.Duration // between fetches for new key IDs, and between those for other tokens
-	patience           time.Duration // how long after the start of a fetch requests wait for it
+	refresh            time.Duration // the interval after a successful fetch
+	minRetry, maxRetry time.Duration // the delay after a failure doubles from minRetry to maxRetry
+	demand             time.Duration // the least interval between fetches for new key IDs and, separately, for other tokens
+	patience           time.Duration // how long after the start of a fetch requests still wait for it
 }
 
 var defaultTiming = timing{
@@ -39,17 +39,17 @@ type issuer struct {
 
 	mu          sync.Mutex
 	due         time.Time     // when the next fetch starts, or the current one started
-	done        chan struct{} // closed when that fetch ends
+	done        chan struct{} // closed when the next or current fetch ends
 	failing     bool
 	failures    int
 	lastSuccess time.Time
-	keysAsOf    time.Time // the start of that fetch
+	keysAsOf    time.Time // the start of the last successful fetch
 
 	// New key IDs have a rate limit of their own. Otherwise, one client that keeps sending a wrong token would use up
 	// the fetches, and valid tokens would be rejected after the issuer has changed its key.
 	sought         []soughtKey // the latest key IDs that caused a fetch, or were withdrawn
-	demanded       time.Time   // the start of the last fetch for one of those
-	demandedForNew time.Time   // the start of the last fetch for another
+	demanded       time.Time   // the start of the last fetch for a key ID in sought
+	demandedForNew time.Time   // the start of the last fetch for a new key ID
 }
 
 // soughtKey is a key ID, and the arrival of the token for which it was first fetched.
@@ -123,12 +123,12 @@ func (i *issuer) replaceKeys(keys *keySet) {
 	}
 }
 
-// remember requires i.mu.
+// remember adds a key ID to sought, and drops the oldest ID if sought is full. The caller holds i.mu.
 func (i *issuer) remember(key soughtKey) {
 	i.sought = append(i.sought[max(0, len(i.sought)+1-maxSought):], key)
 }
 
-// awaitDue returns false if ctx ends before the next fetch is due.
+// awaitDue waits until the next fetch is due. It returns false if ctx ends first.
 func (i *issuer) awaitDue(ctx context.Context) bool {
 	for {
 		i.mu.Lock()

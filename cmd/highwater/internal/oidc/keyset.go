@@ -20,7 +20,7 @@ const minRSABits = 2048
 // keySet holds an issuer's public signing keys. It is immutable.
 type keySet struct {
 	keys []jose.JSONWebKey
-	// encoded is a JWK set of those keys, in a fixed order.
+	// encoded is a JWK set of the keys, in a fixed order.
 	encoded jsontext.Value
 }
 
@@ -72,11 +72,12 @@ func signsFor(issuer string, jwk []byte) bool {
 	var key struct {
 		Use        string   `json:"use"`
 		Operations []string `json:"key_ops"`
-		// Entra restricts some keys to a tenant. Only its ID is compared, because a tenant has several issuer URLs.
+		// Entra restricts some keys to a tenant. Only the tenant's ID is compared, because a tenant has several issuer
+		// URLs.
 		Issuer string `json:"issuer"`
 	}
 	return json.Unmarshal(jwk, &key) == nil &&
-		(key.Use == "" || key.Use == "sig" || key.Use == "jwt-svid") && // the last is SPIFFE's
+		(key.Use == "" || key.Use == "sig" || key.Use == "jwt-svid") && // jwt-svid is SPIFFE's value
 		(len(key.Operations) == 0 || slices.Contains(key.Operations, "verify") || slices.Contains(key.Operations, "sign")) &&
 		strings.Contains(strings.ToLower(issuer), tenantID.FindString(strings.ToLower(key.Issuer)))
 }

@@ -38,7 +38,7 @@ func (k *Kubernetes) Issuer() string {
 	return issuer
 }
 
-// credential returns the node's token and its issuer. While the file is unreadable, they are the previous ones.
+// credential returns the node's token and its issuer. While the file is unreadable, it returns the previous values.
 func (k *Kubernetes) credential() (token, issuer string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

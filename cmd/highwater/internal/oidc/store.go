@@ -68,7 +68,7 @@ func (s *store) load(issuer string) *keySet {
 	return &keySet{}
 }
 
-// retain deletes the keys of all other issuers.
+// retain deletes the saved keys of every issuer that is not in issuers.
 func (s *store) retain(issuers []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -102,7 +102,7 @@ func (s *store) flush(changed bool) {
 	}
 }
 
-// replaceFile is atomic and durable.
+// replaceFile replaces a file atomically and durably.
 func replaceFile(path string, data []byte) error {
 	temporary, err := os.OpenFile(path+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {

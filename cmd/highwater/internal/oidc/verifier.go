@@ -99,7 +99,7 @@ func (v *Verifier) Close() {
 	v.refreshers.Wait()
 }
 
-// Warnings has a clause about this node for each issuer of which it can verify no token.
+// Warnings returns a clause about this node for each issuer whose tokens the node cannot verify at all.
 func (v *Verifier) Warnings() (warnings []string) {
 	for url, i := range *v.issuers.Load() {
 		i.mu.Lock()
@@ -196,7 +196,8 @@ func parseToken(text string) (*jwt.JSONWebToken, jwt.Claims, error) {
 	return token, claims, err
 }
 
-// checkPeriod names the node's time in its errors, because that may be what is wrong.
+// checkPeriod fails if a token is not valid at now. Its errors name the node's time, because the node's clock may be
+// wrong.
 func checkPeriod(claims jwt.Claims, now time.Time) error {
 	format := func(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 	if expiry := claims.Expiry.Time(); !now.Before(expiry) {
