@@ -229,7 +229,8 @@ func readPEM(path string) ([]byte, error) {
 	return block.Bytes, nil
 }
 
-// writePEM creates a file. It never overwrites one, because replacing a CA's key would invalidate all its certificates.
+// writePEM creates a file. It never overwrites a file, because replacing a CA's key would invalidate all its
+// certificates.
 func writePEM(path string, data []byte, mode fs.FileMode) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
