@@ -21,6 +21,6 @@ func (l *URLs) Decode(ctx *kong.DecodeContext) error {
 	return err
 }
 
-// APIKey has no flag, because every user of a machine can read command lines. If it is empty, package client
-// reads HIGHWATER_API_KEY_FILE.
+// APIKey returns the API key from the environment. The key has no flag, because every user of a machine can read
+// command lines. If the key is empty, package client reads HIGHWATER_API_KEY_FILE.
 func APIKey() string { return clientenv.APIKey() }
