@@ -23,15 +23,15 @@ import (
 // stalled disk. After it, the process exits regardless.
 const exitMargin = 5 * time.Second
 
-// exitOverdue is the exit code after that margin.
+// exitOverdue is the exit code of a process whose shutdown has exceeded exitMargin.
 const exitOverdue = 1
 
 // Options say how a command is stopped.
 type Options struct {
-	// StopTimeout is how long its shutdown may take, unless it calls [Process.SetStopTimeout].
+	// StopTimeout is how long the command's shutdown may take, unless the command calls [Process.SetStopTimeout].
 	StopTimeout time.Duration
-	// StopOnHangup is for a command that belongs to its terminal. Servers outlive theirs, and receive SIGHUP from log
-	// rotation.
+	// StopOnHangup makes SIGHUP stop a command that belongs to its terminal. Servers outlive their terminal, and receive
+	// SIGHUP from log rotation.
 	StopOnHangup bool
 }
 
@@ -49,7 +49,7 @@ func Run(options Options, command func(context.Context, *Process) int) int {
 	signals := make(chan os.Signal, 8)
 	signal.Ignore(outputSignals...)
 	signal.Notify(signals, append(userSignals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT)...)
-	if !signal.Ignored(syscall.SIGHUP) { // as it is under nohup
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores SIGHUP
 		signal.Notify(signals, syscall.SIGHUP)
 	}
 
@@ -87,7 +87,7 @@ func Run(options Options, command func(context.Context, *Process) int) int {
 			case ctx.Err() == nil:
 				stop()
 				overdue = time.After(timeout + exitMargin)
-			case sig != syscall.SIGHUP: // a closing terminal can send it twice
+			case sig != syscall.SIGHUP: // a closing terminal can send SIGHUP twice
 				logger.Error("received a second signal; exiting immediately", "signal", sig.String())
 				return 128 + int(sig.(syscall.Signal))
 			}
