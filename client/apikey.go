@@ -26,7 +26,7 @@ func (c *Client) loadAPIKey() (err error) {
 	return err
 }
 
-// authorization returns the Authorization header for one attempt, or "". It reuses the previous one, because a token
+// authorization returns the Authorization header for one attempt, or "". It reuses the previous header, because a token
 // has a kilobyte or more.
 func (c *Client) authorization() string {
 	const scheme = "Bearer "
@@ -56,7 +56,7 @@ func denial(err error) error {
 	return err
 }
 
-// reconsider has the key file read again after a 401, because it may have been replaced.
+// reconsider has the key file read again after a 401, because the file may have been replaced.
 func (c *Client) reconsider(f *failure) *failure {
 	if c.keyFile != nil && f.err.Code == lease.CodeUnauthenticated {
 		c.keyFile.Expire()

@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// backupStall is how long a node may send nothing of a backup. It has the whole state in memory.
+	// backupStall is how long a node may stall while it sends a backup. The node has the whole state in memory.
 	backupStall = 10 * time.Second
-	// uploadStall is how long a node may accept nothing of a backup, which it writes to its disk.
+	// uploadStall is how long a node may stall while it receives a backup, which it writes to its disk.
 	uploadStall = time.Minute
-	// restoreTime is how long a node may take to respond after the upload. It gives up after ten minutes.
+	// restoreTime is how long a node may take to respond after the upload. The node gives up after ten minutes.
 	restoreTime = 11 * time.Minute
 )
 
@@ -57,7 +57,7 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
-// stallOr returns errStalled if that has cancelled ctx, and otherwise err.
+// stallOr returns errStalled if a stall has cancelled ctx, and otherwise err.
 func stallOr(ctx context.Context, err error) error {
 	if context.Cause(ctx) == errStalled {
 		return errStalled

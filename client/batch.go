@@ -51,7 +51,7 @@ type success struct {
 	Last     lease.Token `json:"last"`
 }
 
-// decodeResults reads the results of operations. It takes a second pass only if some were refused.
+// decodeResults reads the results of operations. It takes a second pass only if some operations were refused.
 func decodeResults(operations []lease.Operation) decoder[[]lease.OperationResult] {
 	return func(body []byte) ([]lease.OperationResult, error) {
 		response := batchResponse[success]{make([]success, 0, len(operations))}

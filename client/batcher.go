@@ -14,9 +14,11 @@ import (
 )
 
 const (
-	// maxUnbatched is how many concurrent calls are sent alone. So few would lose more by waiting than they save.
+	// maxUnbatched is how many concurrent calls are sent alone. So few calls would lose more by waiting than a batch
+	// would save.
 	maxUnbatched = 4
-	// These bound how long calls wait for the request before them, which may be stuck at a frozen node.
+	// minQueueDelay and maxQueueDelay bound how long calls wait for the previous request, which may be stuck at a frozen
+	// node.
 	minQueueDelay = 10 * time.Millisecond
 	maxQueueDelay = time.Second
 	// maxBatchBytes keeps a batch below the 16 KiB at which nodes throttle it, and so below lease.MaxOperations.
@@ -34,11 +36,11 @@ func asLease(got result, err error) (timed[lease.Lease], error) {
 	return timed[lease.Lease]{got.value.Lease, got.sent}, err
 }
 
-// batcher collects the calls that arrive while a request is in flight, and sends them as the next request. Each kind
-// of operation has its own, so that what blocks or refuses grants does not affect renewals.
+// batcher collects the calls that arrive while a request is in flight, and sends them as the next request. Each kind of
+// operation has its own batcher, so that whatever blocks or refuses grants does not affect renewals.
 type batcher struct {
 	mu       sync.Mutex
-	open     *batch        // accepts calls; nil if none is waiting
+	open     *batch        // the batch that accepts calls; nil if no batch is waiting
 	previous chan struct{} // closed when the newest request has finished
 }
 
@@ -51,11 +53,11 @@ type batch struct {
 	split  bool          // set before done closes: nothing was applied, and each call must be sent alone
 
 	// Guarded by batcher.mu.
-	due     time.Duration // of turn
+	due     time.Duration // when turn fires, on the client's clock
 	calls   []*call
-	size    int  // of the encoded calls
-	callers int  // still waiting
-	sealed  bool // calls no longer changes, and may have been sent
+	size    int  // the total size of the encoded calls, in bytes
+	callers int  // how many callers are still waiting
+	sealed  bool // the list of calls is final, and may have been sent
 }
 
 // call is one operation in a batch.
@@ -65,7 +67,7 @@ type call struct {
 	encoded   []byte
 	left      atomic.Bool // the caller will not read the result
 
-	// Either value and sent, or err.
+	// The result is either value and sent, or err.
 	value *lease.OperationResult
 	sent  instant
 	err   error
@@ -81,7 +83,7 @@ func (c *call) result() (result, error) {
 // sender sends one call through its ordinary route, with retries.
 type sender func(context.Context) (result, error)
 
-// mayBatch reports whether a call can share a request. That request lacks the values of ctx, from which a custom
+// mayBatch reports whether a call can share a request. A shared request lacks the values of ctx, from which a custom
 // transport may take credentials.
 func (c *Client) mayBatch(ctx context.Context) bool {
 	enabled := !c.config.DisableBatching && !c.config.OneAttempt && (c.config.HTTP == nil || c.config.ForceBatching)
@@ -127,8 +129,8 @@ func (c *Client) submit(ctx context.Context, q *batcher, o lease.Operation, alon
 // backgroundKey marks the context of a renewal that no caller is waiting for.
 type backgroundKey struct{}
 
-// queueDelay is how long a call may wait for the request before it. It limits the requests that are open while the
-// cluster is slow.
+// queueDelay returns how long a call may wait for the previous request. The delay limits the number of open requests
+// while the cluster is slow.
 func (c *Client) queueDelay(now time.Duration, one *call) time.Duration {
 	delay := policy.Never
 	if one.operation.Renew == nil || one.ctx.Value(backgroundKey{}) == nil {
@@ -150,7 +152,7 @@ func (q *batcher) sendAlone(ctx context.Context, alone sender) (result, error) {
 	return alone(ctx)
 }
 
-// join adds a call to the open batch, or to a new one.
+// join adds a call to the open batch, or to a new batch.
 func (q *batcher) join(c *Client, one *call) *batch {
 	size := len(one.encoded) + len(",")
 	now := c.now()

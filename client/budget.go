@@ -6,12 +6,12 @@ const defaultFileLimit = 1 << 16
 // budget divides the process's file descriptors. Waits may use half of them and short requests a quarter, even when
 // every route is tried.
 type budget struct {
-	waits int // at the cluster; each has two connections while it is refreshed
+	waits int // how many waits may be at the cluster; each has two connections while it is refreshed
 
 	// For each route:
 	waitConnections  int
 	shortConnections int
-	ordinaryRequests int // short requests other than those of holders
+	ordinaryRequests int // short requests that neither keep nor give back a lease
 }
 
 func newBudget(files, routes int) budget {

@@ -22,7 +22,7 @@ const closeGrace = time.Second
 func (c *Client) Close() error {
 	c.close()
 	for _, k := range c.keepers.all() {
-		k.check() // an unnoticed loss is the truer cause
+		k.check() // if the lease was lost unnoticed, that loss should be the cause
 		k.cancel(ErrClosed)
 	}
 	c.disconnectIfClosed()
@@ -43,7 +43,7 @@ func (c *Client) untilClosed(ctx context.Context) (context.Context, context.Canc
 
 type cleanupKey struct{}
 
-// forCleanup returns a context for giving something back. It outlives ctx, and a closed client accepts it.
+// forCleanup returns a context for a release or a withdrawal. It outlives ctx, and a closed client accepts it.
 func forCleanup(ctx context.Context) context.Context {
 	return context.WithValue(context.WithoutCancel(ctx), cleanupKey{}, true)
 }

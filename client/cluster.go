@@ -78,8 +78,8 @@ func (c *Client) MoveLeader(ctx context.Context, to string) (string, error) {
 	return leads.Leader, err
 }
 
-// ResumeNode ends the pause of one node that was started with --paused or recovered: the first that
-// responds. To choose the node, use a client with a single endpoint.
+// ResumeNode ends the pause of one node that was started with --paused or recovered: the first node that responds. To
+// choose the node, use a client with a single endpoint.
 func (c *Client) ResumeNode(ctx context.Context) (wire.Resumed, error) {
 	return send(ctx, c, request{method: http.MethodDelete, path: "/v1/node/pause", once: true}, decode[wire.Resumed])
 }
@@ -103,7 +103,7 @@ func (c *Client) Ready(ctx context.Context) error {
 	return nil
 }
 
-// findNode makes a node that can reach the leader the preferred one, ahead of a request that cannot be repeated.
+// findNode makes the client prefer a node that can reach the leader. It precedes a request that cannot be repeated.
 func (c *Client) findNode(ctx context.Context) error {
 	_, err := c.Floor(ctx)
 	return err

@@ -14,7 +14,7 @@ type clusterIDs struct {
 	warned     map[[2]string]bool
 }
 
-// observe records the Highwater-Cluster header of a response. A node sends it once it belongs to a cluster.
+// observe records the Highwater-Cluster header of a response. A node sends the header once it belongs to a cluster.
 func (s *clusterIDs) observe(endpoint, id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

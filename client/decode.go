@@ -22,7 +22,7 @@ func encode(field string, value any) ([]byte, error) {
 	return body, nil
 }
 
-// decoder parses a response body. It ignores unknown fields, but checks those that the caller relies on.
+// decoder parses a response body. It ignores unknown fields, but checks the fields that the caller relies on.
 type decoder[T any] = func(body []byte) (T, error)
 
 func decode[T any](body []byte) (T, error) {
@@ -31,7 +31,7 @@ func decode[T any](body []byte) (T, error) {
 	return value, err
 }
 
-// decodeLease reads the lease on a resource; with a token of zero, any one.
+// decodeLease reads the lease on a resource. A token of zero accepts any token.
 func decodeLease(resource string, token lease.Token) decoder[lease.Lease] {
 	return func(body []byte) (lease.Lease, error) {
 		response, err := decode[wire.Lease](body)
@@ -65,7 +65,7 @@ func decodeAcquired(name string, limit int) decoder[lease.Lease] {
 	}
 }
 
-// checkAcquired requires a lease on name, or with a limit on one of that pool's slots.
+// checkAcquired requires l to be a lease on name or, with a limit, on a slot of the pool of that name.
 func checkAcquired(l lease.Lease, name string, limit int) (lease.Lease, error) {
 	if limit == 0 {
 		return checkLease(l, name, 0)
@@ -109,7 +109,7 @@ func decodeToken(body []byte) (lease.TokenInfo, error) {
 	return response.ToToken(), err
 }
 
-// decodeRange reads what was asked for with r.
+// decodeRange reads the response to r.
 func decodeRange(r lease.NextRequest) decoder[lease.Range] {
 	return func(body []byte) (lease.Range, error) {
 		response, err := decode[wire.Range](body)
@@ -152,7 +152,7 @@ func decodeSessions(body []byte) (page[lease.Session], error) {
 	return p, err
 }
 
-// page is one page of a listing; next is empty on the last.
+// page is one page of a listing; next is empty on the last page.
 type page[T any] struct {
 	items []T
 	next  string
@@ -176,14 +176,14 @@ func decodeSequences(body []byte) (page[lease.Sequence], error) {
 	return p, err
 }
 
-// decodeProblem reads a refusal or failure; false if no node wrote it.
+// decodeProblem reads a refusal or failure. It returns false if the response is not from a node.
 func decodeProblem(resp *http.Response, body []byte) (*lease.Error, bool) {
 	kind, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	problem, err := decode[wire.Problem](body)
 	if err != nil || problem.Type == "" || kind != wire.ProblemType {
 		return nil, false
 	}
-	// The status that was sent decides, should the body say another.
+	// The HTTP status takes precedence over the status in the body.
 	problem.Status = resp.StatusCode
 	e := problem.ToError()
 	if e.RetryAfter == 0 {

@@ -55,7 +55,7 @@
 // Config.DisableBatching.
 //
 //   - A call whose context ends before its batch is sent is not applied. After that, its outcome is unknown: retries
-//     still include it, and the client releases a lease that one returns for it.
+//     still include it, and the client releases a lease that a retry returns for it.
 //   - If the first attempt is not applied, as when a proxy blocks /v1/batch, each call is sent alone. Renewals and
 //     releases stay together during an outage or overload.
 //   - If an attempt's outcome is unknown, the batch is retried. Acquires share one idempotency key.

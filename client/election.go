@@ -29,16 +29,16 @@ type Candidate struct {
 	TTL time.Duration
 	// Seal, if set, is a guard that sees the leader's token before Campaign returns; see [Client.Hold].
 	Seal fence.Sealer
-	// MaxHold, if not zero, ends the leadership once that long has passed since the election or the latest call of
+	// MaxHold, if not zero, ends the leadership once that much time has passed since the election or the latest call of
 	// [Held.Progress]. A leader whose loop hangs is then replaced within a TTL.
 	MaxHold time.Duration
 }
 
-// Leader is an elected candidate. The zero value means that there is none.
+// Leader is an elected candidate. The zero value means that there is no leader.
 type Leader struct {
 	ID      string
 	Address string
-	// Token is the fencing token. Each leader's is larger than its predecessor's.
+	// Token is the fencing token. Each leader's token is larger than its predecessor's.
 	Token lease.Token
 }
 

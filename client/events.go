@@ -89,7 +89,7 @@ type subscription struct {
 	began   func(lease.EventID)
 	yield   func(lease.Event, error) bool
 	begun   bool
-	refused time.Time // since when every attempt to resume has got a 401
+	refused time.Time // when the current run of attempts to resume first got a 401
 }
 
 // awaitsKey reports whether err refuses a key whose file may be about to be replaced.

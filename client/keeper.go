@@ -13,7 +13,7 @@ import (
 type keeper struct {
 	clock  clock
 	ttl    time.Duration
-	lost   lease.Code                             // of the cause when it is lost
+	lost   lease.Code                             // the error code with which a loss cancels ctx
 	renew  func(context.Context) (instant, error) // returns the new expiry
 	late   func(left time.Duration)               // called once for each expiry that comes within half of the TTL
 	ctx    context.Context
@@ -72,7 +72,7 @@ func (k *keeper) renewLateGrant() error {
 
 func (k *keeper) retryPause() time.Duration { return min(k.ttl/16, maxBackoff) }
 
-// run watches the clock. Renewals run separately, so that a blocked one cannot delay the cancellation.
+// run watches the clock. Renewals run separately, so that a blocked renewal cannot delay the cancellation.
 func (k *keeper) run() {
 	finished := make(chan struct{}, 1)
 	renewing := false
@@ -146,7 +146,8 @@ func (k *keeper) record(expiry instant, err error) {
 	}
 }
 
-// check returns the time left until the expiry, and cancels the context if that is within the margin, or at the limit.
+// check returns the time left until the expiry. It cancels the context if that time is within the margin, or if MaxHold
+// has passed.
 func (k *keeper) check() time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -170,7 +171,7 @@ func (k *keeper) untilLimit() time.Duration {
 	return k.limit.left(k.clock)
 }
 
-// progress restarts the limit, unless it has passed.
+// progress restarts MaxHold, unless it has passed.
 func (k *keeper) progress() {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// clockPoll limits how long a suspend can go unnoticed: timers do not count it.
+	// clockPoll limits how long a system suspend can go unnoticed, because timers do not count suspended time.
 	clockPoll = 250 * time.Millisecond
-	// minSuspend is the least change between the two clocks that counts as one.
+	// minSuspend is the least difference between the two clocks that counts as a suspend.
 	minSuspend = 10 * time.Millisecond
 )
 
@@ -33,11 +33,11 @@ func (s *keeperSet) add(k *keeper) {
 		s.polling = true
 		s.pollClock(k.clock, k.clock.now())
 	}
-	k.wake() // in case of a suspend since it started
+	k.wake() // the system may have been suspended since the keeper started
 }
 
-// pollClock wakes the keepers after a suspend, for as long as there are any. One timer serves all, because polling by
-// thousands of them would take CPU time from their renewals.
+// pollClock wakes the keepers after a suspend, for as long as any keeper runs. One timer serves all keepers, because
+// polling by thousands of them would take CPU time from their renewals.
 func (s *keeperSet) pollClock(c clock, since instant) {
 	time.AfterFunc(clockPoll, func() {
 		s.mu.Lock()

@@ -14,7 +14,8 @@ const (
 	// searchAfter is how many forwarded writes justify a search. A program that makes fewer sends no probes.
 	searchAfter = 4
 
-	// The pause between searches for the same leader doubles: it may be unreachable, or behind a balancer.
+	// The pause between searches for the same leader doubles, because the leader may be unreachable, or behind a
+	// balancer.
 	minSearchPause = time.Second
 	maxSearchPause = time.Minute
 )
@@ -22,8 +23,8 @@ const (
 // leaderSearch limits how often a client looks for the leader among its endpoints.
 type leaderSearch struct {
 	mu        sync.Mutex
-	forwarded int    // writes since the last search
-	leader    string // the node that it looked for
+	forwarded int    // forwarded writes since the last search
+	leader    string // the node that the last search looked for
 	began     time.Time
 	pause     time.Duration
 }

@@ -21,18 +21,19 @@ const (
 	EventFailover EventKind = "failover"
 	// EventLateRenewal means that a held lease or session has only half of its TTL left.
 	EventLateRenewal EventKind = "late-renewal"
-	// EventLoss means that a held lease or session has ended against its holder's will. Cause is that of its context.
+	// EventLoss means that a held lease or session has ended against its holder's will. Cause is the cause of its
+	// context.
 	EventLoss EventKind = "loss"
 )
 
 // Event is a sign of trouble that the client reports to Config.Listener. For the cluster's events, see [Client.Events].
 type Event struct {
 	Kind      EventKind
-	Endpoint  string          // of a retry or a failover
-	Resource  string          // of a lease that is late or lost
-	Token     lease.Token     // likewise
-	Session   lease.SessionID // of a session that is late or lost
-	Remaining time.Duration   // until the deadline, with a late renewal
+	Endpoint  string          // the endpoint of a retry or a failover
+	Resource  string          // the resource of a lease that is late or lost
+	Token     lease.Token     // the token of a lease that is late or lost
+	Session   lease.SessionID // the ID of a session that is late or lost
+	Remaining time.Duration   // the time until the deadline, with a late renewal
 	Cause     error
 	Dropped   int // how many events before this one were discarded because the listener was slow
 }
@@ -40,7 +41,7 @@ type Event struct {
 // maxPendingEvents is how many events wait for a slow listener before the oldest is dropped.
 const maxPendingEvents = 4096
 
-// listener delivers events in order, on a goroutine that runs only while there are any.
+// listener delivers events in order, on a goroutine that runs only while events are pending.
 type listener struct {
 	receive func(Event) // may be nil
 
@@ -50,7 +51,7 @@ type listener struct {
 	warn       sync.Once
 }
 
-// notify never blocks.
+// notify queues an event for delivery. It never blocks.
 func (l *listener) notify(e Event) {
 	if l.receive == nil {
 		return
@@ -71,7 +72,8 @@ func (l *listener) notify(e Event) {
 	}
 }
 
-// watch reports the loss of subject if that is why ctx ends. A cause that it inherits from parent is none.
+// watch reports the loss of subject if that is why ctx ends. A cause that ctx inherits from parent does not count as a
+// loss.
 func (l *listener) watch(ctx, parent context.Context, subject Event) {
 	if l.receive == nil {
 		return

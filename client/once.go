@@ -53,7 +53,8 @@ func checkRunOnce(r lease.AcquireRequest) error {
 	return nil
 }
 
-// holdUnlessDone returns a lease under which the run has no record, or nil and no error if it has one.
+// holdUnlessDone returns a lease under which the run has no record of success. If the run has a record, it returns nil
+// and no error.
 func (c *Client) holdUnlessDone(ctx context.Context, r lease.AcquireRequest, record string, limit waitLimit) (*Held, error) {
 	check := func() error {
 		if _, done, err := once.Find(ctx, c, record); !done {
@@ -73,7 +74,7 @@ func (c *Client) holdUnlessDone(ctx context.Context, r lease.AcquireRequest, rec
 			}
 			err = endedUnused(context.Cause(held.Context()))
 		}
-		_ = held.Close() // otherwise it expires
+		_ = held.Close() // if the release fails, the lease expires
 		return once.IsOutage(err) && ctx.Err() == nil && limit.left() > 0, err
 	})
 	switch err {

@@ -31,12 +31,12 @@ type pacer struct {
 type turn struct {
 	pacer   *pacer
 	ready   chan struct{} // closed when the turn has come
-	queue   *list.List    // nil from then on
+	queue   *list.List    // nil once the turn has come
 	element *list.Element
 	ended   bool
 }
 
-// join queues for a turn. The caller must end it, whether or not it has come.
+// join queues for a turn. The caller must end the turn, whether or not it has come.
 func (p *pacer) join(continuing bool) *turn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -95,7 +95,7 @@ func (t *turn) use(ctx context.Context) (_ context.Context, done func()) {
 	}), done
 }
 
-// end may be called more than once, and on nil.
+// end gives up the turn. It may be called more than once, and on nil.
 func (t *turn) end() {
 	if t == nil {
 		return

@@ -44,12 +44,12 @@ func (c *Client) explainRefusal(ctx context.Context, resource string, reservatio
 	if reservation == 0 || !ok || refusal.Code != lease.CodeLeaseHeld || refusal.Reason != lease.ReasonMinHold {
 		return err
 	}
-	_, unheld := c.Get(ctx, resource) // only this names the token of a minimum hold
+	_, unheld := c.Get(ctx, resource) // only Get's error names the token of a minimum hold
 	state, ok := errors.AsType[*lease.Error](unheld)
 	if !ok || state.Code != lease.CodeNotHeld {
 		return cmp.Or(unheld, err)
 	}
-	if state.Reason != lease.ReasonMinHold || state.CurrentToken != reservation { // another grant's, or it has ended
+	if state.Reason != lease.ReasonMinHold || state.CurrentToken != reservation { // the hold is another grant's, or has ended
 		return err
 	}
 	return lease.BadRequest("Replacing", "the reservation has a minimum hold, which keeps its own job out; "+

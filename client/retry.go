@@ -43,7 +43,7 @@ func retry[T any](ctx context.Context, c *Client, r request, try attempter[T]) (
 type retrier[T any] struct {
 	schedule
 	try     attempter[T]
-	alive   context.Context // of all attempts
+	alive   context.Context // the parent context of all attempts
 	cancel  context.CancelFunc
 	running sync.WaitGroup // the attempts that run started
 
@@ -51,7 +51,7 @@ type retrier[T any] struct {
 	handover     *handover[T]
 }
 
-// handover connects a first attempt on the calling goroutine with run. A prompt success needs none.
+// handover connects a first attempt on the calling goroutine with run. A prompt success needs no handover.
 type handover[T any] struct {
 	first chan attempted[T]
 	done  chan struct{} // closed when run has returned value and err
@@ -72,7 +72,7 @@ func (a *retrier[T]) attempt(ctx context.Context, at policy.Attempt) attempted[T
 	return attempted[T]{at, value, failed}
 }
 
-// attemptInTurn is attempt for a turn of the pacer, or nil.
+// attemptInTurn is attempt within a turn of the pacer. t is nil for an attempt that is not paced.
 func (a *retrier[T]) attemptInTurn(ctx context.Context, at policy.Attempt, t *turn) attempted[T] {
 	if t != nil {
 		var done func()
@@ -121,13 +121,14 @@ func (a *retrier[T]) handOver() *handover[T] {
 	return a.handover
 }
 
-// run starts attempts when they are due, and collects their results. first delivers that of an attempt in progress.
+// run starts attempts when they are due, and collects their results. first, if not nil, delivers the result of an
+// attempt that is already in progress.
 func (a *retrier[T]) run(first <-chan attempted[T]) (T, error) {
 	var none T
 	results, returned := make(chan attempted[T]), make(chan struct{})
 	defer close(returned)
 	granted, started := false, first != nil
-	var next *turn // for the attempt that is due, if it is paced
+	var next *turn // the turn of the attempt that is due, if the request is paced
 	defer func() {
 		next.end()
 		if !granted {

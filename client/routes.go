@@ -22,7 +22,8 @@ type route struct {
 	ordinary chan struct{}
 }
 
-// pools are the connections of one route. They are apart so that no kind of request can use up those of another.
+// pools are the connections of one route. Each kind of request has its own pool, so that no kind can use up another's
+// connections.
 type pools struct {
 	endpoint              *url.URL
 	waits, streams, short *connect.Pool
@@ -32,7 +33,7 @@ type pools struct {
 type router struct {
 	current      atomic.Pointer[[]*route]
 	dialer       *connect.Dialer
-	urls         []*url.URL // of the endpoints
+	urls         []*url.URL // the parsed endpoints
 	onlyName     string     // set if the client can fail over only among the addresses of this name
 	firstContact sync.Once
 
@@ -42,7 +43,7 @@ type router struct {
 
 func (c *Client) routes() []*route { return *c.router.current.Load() }
 
-// route returns the route with a number from the policy, which may be from a time when there were more.
+// route returns the route with a number from the policy. The number may date from a time when there were more routes.
 func (c *Client) route(number int) *route {
 	routes := c.routes()
 	return routes[number%len(routes)]
@@ -53,7 +54,7 @@ func (c *Client) initRoutes() {
 	r := &c.router
 	var routes []*route
 	for _, base := range c.endpoints {
-		u, _ := url.Parse(base) // New has checked it
+		u, _ := url.Parse(base) // New has checked the URL
 		r.urls, routes = append(r.urls, u), append(routes, &route{base: base})
 	}
 	_, notAnAddress := netip.ParseAddr(r.urls[0].Hostname())
@@ -77,13 +78,14 @@ func (c *Client) initRoutes() {
 // lookUpNames runs before the first request, so that a failover needs no resolver.
 func (c *Client) lookUpNames() {
 	for _, u := range c.router.urls {
-		if !isProxied(u) || c.router.onlyName != "" { // the latter only for a warning
+		if !isProxied(u) || c.router.onlyName != "" { // behind a proxy, the only name is looked up just for a warning
 			c.router.dialer.LookUp(u.Hostname())
 		}
 	}
 }
 
-// isProxied must not be called before the first request, because net/http reads the environment only once.
+// isProxied reports whether requests to u go through a proxy. It must not be called before the first request, because
+// net/http reads the environment only once.
 func isProxied(u *url.URL) bool {
 	proxy, _ := http.ProxyFromEnvironment(&http.Request{URL: u})
 	return proxy != nil
@@ -155,7 +157,8 @@ func (c *Client) eachPool(do func(*connect.Pool)) {
 	}
 }
 
-// warnedNames has the names of which any client has warned. The command line creates many clients.
+// warnedNames has the host names about which any client has warned. It is global because the command line creates many
+// clients.
 var warnedNames sync.Map
 
 // warnOfUnusedAddresses warns once if the only endpoint names several machines, among which something else chooses.

@@ -29,7 +29,7 @@ type schedule struct {
 	first   int      // the endpoint of the first attempt
 	closing bool     // the client is closed: no attempt follows
 	latest  *failure // the most recent failure
-	best    *failure // the most informative one
+	best    *failure // the most informative failure
 }
 
 // now returns the time on the policy's clock.
@@ -144,7 +144,7 @@ func (s *schedule) stop() { s.call.Due = policy.Never }
 func (s *schedule) giveUp() *lease.Error {
 	s.call.GiveUp(s.client.now())
 	switch {
-	case s.best == nil: // it was still waiting for the pacer
+	case s.best == nil: // the request was still waiting for the pacer
 		return notApplied("request not sent").err
 	case !s.call.InDoubt():
 	case s.call.Refused():

@@ -14,8 +14,8 @@ import (
 // minSealTime is the least time that a guard gets to respond. Without a limit, a stuck seal would keep the lease forever.
 const minSealTime = time.Minute
 
-// seal presents the token of a new lease to guard, if there is one. After a failure the lease is closed, and the
-// error is [lease.ErrLeaseLost] if that was the reason.
+// seal presents the token of a new lease to guard, unless guard is nil. After a failure the lease is closed, and the
+// error is [lease.ErrLeaseLost] if the loss of the lease was the reason.
 func (h *Held) seal(guard fence.Sealer, limit waitLimit) error {
 	if guard == nil {
 		return nil
@@ -38,7 +38,7 @@ func (h *Held) seal(guard fence.Sealer, limit waitLimit) error {
 	if sealed = err == nil && ctx.Err() == nil; sealed {
 		return nil
 	}
-	ended := ctx.Err() != nil // read first, so that it implies a cause
+	ended := ctx.Err() != nil // read first, so that ended implies a cause
 	cause := context.Cause(&h.ctx)
 	sealedTooLate := err == nil
 	interrupted := ended && !errors.Is(cause, fence.ErrFenced)
@@ -63,6 +63,6 @@ func (h *Held) trySeal(guard fence.Sealer, wait waitLimit) error {
 	}
 	ctx, cancel := context.WithTimeout(h.Context(), limit)
 	defer cancel()
-	// Like the lease's context, it reads the clock whenever it is asked.
+	// Like the lease's context, the seal's context reads the clock whenever it is checked.
 	return guard.Seal(&checkedContext{ctx, h.ctx.check})
 }

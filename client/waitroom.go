@@ -16,10 +16,10 @@ const maxWaitsPerName = 32
 // waitRoom decides which waits are sent to the cluster. The others wait here, in order of arrival for each name.
 type waitRoom struct {
 	mu     sync.Mutex
-	places int // at the cluster, for all names together
+	places int // how many waits may be at the cluster, for all names together
 	taken  int
 	lines  map[lineKey]*line
-	turns  list.List // of *line: those that lack only a free place, in the order in which they get one
+	turns  list.List // of *line: the lines that lack only a free place, in the order in which they get one
 }
 
 // lineKey identifies the waits that compete for the same resources.
@@ -39,11 +39,11 @@ type line struct {
 // ticket is one wait.
 type ticket struct {
 	line    *line
-	waiting *list.Element // in line.waiting, or nil once it is admitted
+	waiting *list.Element // in line.waiting, or nil once the wait is admitted
 	changed chan struct{} // signals a new status
 }
 
-// resize sets the number of places. Further ones are given out when a wait next enters or leaves.
+// resize sets the number of places. Additional places are given out when a wait next enters or leaves.
 func (w *waitRoom) resize(places int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -97,7 +97,7 @@ func (w *waitRoom) leave(t *ticket) {
 	case l.admitted == 0 && first == nil:
 		delete(w.lines, l.key)
 	case l.admitted == 0 && wasFirst:
-		first.Value.(*ticket).notify() // it polls now
+		first.Value.(*ticket).notify() // the first wait of the line must now poll
 	}
 }
 
@@ -117,7 +117,8 @@ func (w *waitRoom) update(l *line) {
 }
 
 func (w *waitRoom) updateTurn(l *line) {
-	// A quarter is kept for names that have no place. Otherwise a few long lines would leave all others to poll.
+	// A quarter of the places is kept for names that have no place. Otherwise a few long lines would leave all others to
+	// poll.
 	mayGrow := l.admitted < maxWaitsPerName && 4*w.taken < 3*w.places
 	switch wanted := l.waiting.Len() > 0 && (mayGrow || l.admitted == 0); {
 	case wanted && l.turn == nil:

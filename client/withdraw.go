@@ -19,7 +19,8 @@ func (c *Client) withdraw(ctx context.Context, r lease.AcquireRequest) error {
 	return c.giveBack(ctx, got.value, err)
 }
 
-// withdrawBatched is withdraw for an acquire in a batch. That cannot be repeated alone, so it awaits the batch.
+// withdrawBatched is withdraw for an acquire in a batch. Such an acquire cannot be repeated alone, so withdrawBatched
+// awaits the batch's result.
 func (c *Client) withdrawBatched(ctx context.Context, q *batcher, b *batch, one *call) error {
 	defer q.leave(b, one)
 	select {
@@ -34,7 +35,8 @@ func (c *Client) withdrawBatched(ctx context.Context, q *batcher, b *batch, one 
 	return c.giveBack(ctx, got.value.Lease, err)
 }
 
-// giveBack releases the grant of a withdrawn acquire, unless that failed with err. It returns the final error.
+// giveBack releases the grant of a withdrawn acquire, unless the acquire failed with err. It returns the acquire's
+// final error.
 func (c *Client) giveBack(ctx context.Context, l lease.Lease, err error) error {
 	if err == nil {
 		err = c.Release(ctx, lease.ReleaseRequest{Resource: l.Resource, Token: l.Token})

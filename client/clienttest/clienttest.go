@@ -50,9 +50,9 @@ func New(t testing.TB) *client.Client {
 	return c
 }
 
-// Revoke ends the lease on resource now, and the first waiter gets it. If c holds that lease, its context has been
-// cancelled with [lease.ErrLeaseLost] when Revoke returns. Revoke also ends a minimum hold. The test fails if the
-// resource has neither.
+// Revoke ends the lease on resource now, and the first waiter gets the resource. If c holds the lease, its context has
+// been cancelled with [lease.ErrLeaseLost] when Revoke returns. Revoke also ends a minimum hold. The test fails if the
+// resource has neither a lease nor a minimum hold.
 func Revoke(t testing.TB, c *client.Client, resource string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)

@@ -49,13 +49,13 @@ type ConnectFunc func(ctx context.Context, network, address string) (net.Conn, e
 type host struct {
 	addresses []string       // by slot, from the last lookup that succeeded; replaced but never modified
 	detours   map[int]detour // by slot
-	running   *lookup        // nil if there is none
+	running   *lookup        // nil if no lookup is running
 }
 
 // detour saves a burst of connections from waiting for the same silent address. It must not last, because it makes
 // two slots lead to one node.
 type detour struct {
-	outrun []string // by a later address, and now tried last
+	outrun []string // addresses that a later address beat, and that are now tried last
 	ends   time.Time
 }
 
@@ -100,7 +100,7 @@ func (d *Dialer) Addresses(name string) []string {
 	return nil
 }
 
-// Dial connects to the host's address in the given slot, or to another if that one does not accept.
+// Dial connects to the host's address in the given slot, or to another address if the slot's does not accept.
 func (d *Dialer) Dial(ctx context.Context, network, address string, slot int) (net.Conn, error) {
 	name, port, err := net.SplitHostPort(address)
 	var addresses []string
@@ -119,7 +119,7 @@ func (d *Dialer) Dial(ctx context.Context, network, address string, slot int) (n
 	return conn, err
 }
 
-// EndDetours makes every slot try its own address first again, because the one that stood in for it may have failed.
+// EndDetours makes every slot try its own address first again, because the substitute address may have failed.
 func (d *Dialer) EndDetours() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -155,7 +155,8 @@ func (d *Dialer) resolve(ctx context.Context, name string, slot int) ([]string, 
 	if h.addresses == nil {
 		return nil, cmp.Or[error](err, &net.DNSError{Err: "no addresses", Name: name})
 	}
-	// The others are tried backwards, so that the next slot, which a failover uses, does not lead to the same node.
+	// The other addresses are tried backwards, so that the next slot, which a failover uses, does not lead to the same
+	// node.
 	next := slot%len(h.addresses) + 1
 	addresses := slices.Concat(h.addresses[next:], h.addresses[:next])
 	slices.Reverse(addresses)
@@ -167,7 +168,7 @@ func (d *Dialer) resolve(ctx context.Context, name string, slot int) ([]string, 
 	return addresses, nil
 }
 
-// refresh starts a lookup unless one is running or none is needed. The caller holds d.mu.
+// refresh starts a lookup, unless a lookup is running or none is needed. The caller holds d.mu.
 func (d *Dialer) refresh(ctx context.Context, name string) (*host, *lookup) {
 	h := d.hosts[name]
 	if h == nil {
@@ -203,7 +204,8 @@ func (d *Dialer) refresh(ctx context.Context, name string) (*host, *lookup) {
 	return h, query
 }
 
-// keepSlots orders the addresses that a lookup has found, without duplicates, so that the old ones keep their slots.
+// keepSlots orders the addresses that a lookup has found, without duplicates, so that the old addresses keep their
+// slots.
 func keepSlots(old, found []string) []string {
 	var slots []string
 	for _, address := range found {

@@ -16,12 +16,12 @@ type hop struct {
 	secure  bool
 }
 
-// handshake adds TLS to a new connection, if the hop has it. It closes the connection if that fails.
+// handshake adds TLS to a new connection, if the hop uses TLS. It closes the connection if the handshake fails.
 func (h hop) handshake(ctx context.Context, conn net.Conn, config *tls.Config) (net.Conn, error) {
 	if !h.secure {
 		return conn, nil
 	}
-	name, _, _ := net.SplitHostPort(h.address) // it has been dialed
+	name, _, _ := net.SplitHostPort(h.address) // cannot fail, because the address has been dialed
 	config = cmp.Or(config.Clone(), new(tls.Config))
 	config.ServerName = cmp.Or(config.ServerName, name)
 	ctx, cancel := context.WithTimeoutCause(ctx, dialTimeout, errHandshakeTimeout)

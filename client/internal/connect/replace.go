@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// replaceGrace is how long a request waits for the connection that replaces suspect ones.
+	// replaceGrace is how long a request waits for the connection that replaces the suspect connections.
 	replaceGrace = 100 * time.Millisecond
 	// spareLife is how long a spare connection waits for a request.
 	spareLife = time.Second
@@ -40,7 +40,7 @@ func (p *Pool) replaceIfSuspect() {
 	}
 }
 
-// replace opens a spare connection, and closes the idle ones if that succeeds.
+// replace opens a spare connection and, if that succeeds, closes the idle connections.
 func (p *Pool) replace(proceed chan struct{}) {
 	unblock := sync.OnceFunc(func() { close(proceed) })
 	defer time.AfterFunc(replaceGrace, unblock).Stop()
@@ -52,7 +52,7 @@ func (p *Pool) replace(proceed chan struct{}) {
 	to := p.hop.Load()
 	conn, err := p.dialer.Dial(p.dialer.life, "tcp", to.address, p.slot)
 	if err == nil {
-		// A balancer may have picked a frozen node, whose handshake must not keep it from picking again.
+		// A balancer may have picked a frozen node, whose handshake must not keep the balancer from picking again.
 		defer time.AfterFunc(replaceGrace, allowNext).Stop()
 		conn, err = p.passTLS(*to, conn)
 	}
@@ -93,7 +93,7 @@ func presentsCertificate(config *tls.Config) bool {
 	return config != nil && (len(config.Certificates) > 0 || config.GetClientCertificate != nil)
 }
 
-// probeOn sends a HEAD request, and reports whether the connection can take another.
+// probeOn sends a HEAD request, and reports whether the connection can take another request.
 func probeOn(conn net.Conn, probe *http.Request) (usable bool, _ error) {
 	stop := context.AfterFunc(probe.Context(), func() { conn.Close() })
 	defer stop()
@@ -119,7 +119,7 @@ func probeThroughProxy(t *http.Transport, probe *http.Request) error {
 	return resp.Body.Close()
 }
 
-// offerSpare keeps a connection for the next dial, if that comes soon. It accepts nil.
+// offerSpare keeps a connection for the next dial, if the dial comes within spareLife. It accepts nil.
 func (p *Pool) offerSpare(conn net.Conn) {
 	if conn == nil {
 		return

@@ -27,7 +27,7 @@ func at(endpoint *url.URL, path string) *url.URL {
 	return &url.URL{Scheme: endpoint.Scheme, Host: endpoint.Host, Path: path}
 }
 
-// upgrade turns one of the pool's HTTP connections into a socket. A refusal leaves it in the pool.
+// upgrade turns one of the pool's HTTP connections into a socket. A refusal leaves the connection in the pool.
 func (p *Pool) upgrade(ctx context.Context, endpoint *url.URL, authorization string) (*socket, error) {
 	h := &handshake{ctx: ctx, pool: p, url: at(endpoint, wire.SocketPath), authorization: authorization}
 	resp, _, err := h.send(http.MethodHead, http.Header{protocolHeader: {wire.SocketProtocol}})
@@ -51,8 +51,9 @@ func (p *Pool) upgrade(ctx context.Context, endpoint *url.URL, authorization str
 
 const protocolHeader = "Sec-Websocket-Protocol"
 
-// handshake is the connection that package websocket gets. That package writes its own handshake, and net/http gives up
-// a connection only after it has sent one. So this passes the first to the second, and from then on is that connection.
+// handshake is the connection that package websocket gets. That package writes its own handshake request, but net/http
+// gives up a connection only after it has sent the request itself. So handshake passes the request from websocket to
+// net/http, and from then on wraps the connection that net/http gives up.
 type handshake struct {
 	net.Conn // nil until the node has accepted
 
@@ -118,7 +119,7 @@ func (h *handshake) switchProtocols() error {
 	return nil
 }
 
-// send sends a request that states the addresses of its connection, and returns that too.
+// send sends a request that states the addresses of its connection, and returns the response and the connection.
 func (h *handshake) send(method string, header http.Header) (_ *http.Response, conn net.Conn, _ error) {
 	if h.authorization != "" {
 		header.Set("Authorization", h.authorization)

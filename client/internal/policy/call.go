@@ -10,7 +10,7 @@ const (
 	// HedgeDelay is the usual time after which a silent attempt is hedged: it stays open while another goes to the
 	// next endpoint.
 	HedgeDelay = 500 * time.Millisecond
-	// MinDelay is the least to which a short timeout reduces a delay.
+	// MinDelay is the lowest value to which a short timeout reduces a delay.
 	MinDelay       = 100 * time.Millisecond
 	longHedgeDelay = 4 * time.Second
 	maxHedgeDelay  = 8 * time.Second
@@ -54,14 +54,14 @@ type Call struct {
 	inDoubt  bool // an attempt that has ended may have been applied
 	refused  bool // the call ends with its latest failure, whatever other attempts do
 
-	// These restart when a node confirms that the wait is queued.
+	// The following fields restart when a node confirms that the wait is queued.
 	since       time.Duration
 	failovers   int
-	refusals    int   // Busy responses and 401s
+	refusals    int   // the number of Busy responses and 401s
 	refusers    []int // the endpoints that have sent a 401
-	oldKeyUntil int   // the last attempt that began before the first 401
+	oldKeyUntil int   // the number of the last attempt that began before the first 401
 	backoff     time.Duration
-	retryAfter  time.Duration // the longest of this round
+	retryAfter  time.Duration // the longest Retry-After of this round
 	brief       bool          // a failure of this round asked for at most briefRetryAfter
 }
 
@@ -110,14 +110,14 @@ func (c *Call) hedgeDelay(now time.Duration, h health) time.Duration {
 		delay = min(longHedgeDelay, c.share(3))
 	}
 	latency := h.latency
-	if c.Kind == Renewal || c.Kind == Wait { // one slow response must not delay their failover
+	if c.Kind == Renewal || c.Kind == Wait { // one slow response must not delay the failover of these kinds
 		latency = h.sustained
 	}
 	return min(max(delay, c.Patience, min(2*latency, maxHedgeDelay)), c.share(2))
 }
 
-// reachedMajority reports whether every endpoint has been tried and most listed ones have an open attempt, so that a
-// healthy node has the call already. That does not follow for one or two, which may be load balancers.
+// reachedMajority reports whether every endpoint has been tried and most listed endpoints have an open attempt, so that
+// a healthy node has the call already. That does not follow for one or two endpoints, which may be load balancers.
 func (c *Call) reachedMajority() bool {
 	listed, reached := c.cluster.listed, 0
 	for endpoint := range listed {
@@ -165,7 +165,7 @@ func (c *Call) Failed(now time.Duration, a Attempt, f Failure) {
 		c.refreshIn(now, RefreshInterval(max(f.Position, c.Waiters)))
 	case f.Outcome == Queued:
 		c.refreshIn(now, MinBackoff)
-	case a.Number != c.newest.Number: // already hedged
+	case a.Number != c.newest.Number: // a newer attempt has already hedged this one
 	case (c.failovers+1)%c.cluster.size() != 0:
 		c.failOverIn(now, 0)
 	default:
@@ -183,8 +183,8 @@ func (c *Call) final(now time.Duration, o Outcome) bool {
 		// An overload is worth waiting out to learn what became of another attempt. Waits are limited per node.
 		return !c.InDoubt() && (c.Kind != Wait || c.refusals >= max(c.cluster.size(), minNodes))
 	case KeyUnknown, KeyRefused:
-		triedAll := c.refusals > c.cluster.size()        // with a key that was read after the first refusal
-		minority := 2*len(c.refusers) < c.cluster.size() // the others may be electing a leader
+		triedAll := c.refusals > c.cluster.size()        // every endpoint was tried with a key that was read after the first refusal
+		minority := 2*len(c.refusers) < c.cluster.size() // the other nodes may be electing a leader
 		awaitsFile := o == KeyRefused && c.Kind == Wait && c.InDoubt()
 		inGrace := (minority || awaitsFile || c.mayBeQueued()) && now-c.since < KeyGrace
 		return triedAll && !inGrace

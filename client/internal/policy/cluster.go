@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Never is the time of something that does not happen, and the timeout of a call without one.
+// Never is the time of something that does not happen, and the timeout of a call that has no time limit.
 const Never time.Duration = math.MaxInt64
 
 const (
@@ -41,7 +41,7 @@ type Cluster struct {
 	sampled   time.Duration // when the latency last changed
 	charged   time.Duration // when a call last failed
 	lastWrite time.Duration // when an attempt of a write last began
-	lastProbe time.Duration // the same for a hopeless write; long ago once it or a later call is settled
+	lastProbe time.Duration // like lastWrite, for a hopeless write; long ago once that write or a later call is settled
 }
 
 type health struct {
@@ -59,7 +59,7 @@ func NewCluster(endpoints int, random func() float64) *Cluster {
 	}
 }
 
-// Resize changes the number of endpoints. A call in progress may still name one that is gone.
+// Resize changes the number of endpoints. A call in progress may still name an endpoint that is gone.
 func (c *Cluster) Resize(endpoints int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -86,7 +86,7 @@ func (c *Cluster) Prefer(endpoint int) {
 	c.preferred = endpoint % c.endpoints
 }
 
-// Avoid makes calls begin at the next endpoint, if they now begin at this one.
+// Avoid makes calls begin at the next endpoint, if they now begin at the given endpoint.
 func (c *Cluster) Avoid(endpoint int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -95,8 +95,8 @@ func (c *Cluster) Avoid(endpoint int) {
 	}
 }
 
-// Admit reports whether a call of kind Write is worth sending. It has spent queued inside the client, and its caller
-// waits for left more.
+// Admit reports whether a call of kind Write is worth sending. queued is how long the call has waited inside the
+// client, and left is how much longer its caller will wait.
 func (c *Cluster) Admit(now, queued, left time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -129,8 +129,8 @@ func (c *Cluster) forget(now time.Duration) {
 	}
 }
 
-// wrote records an attempt of a write. Only a hopeless one counts as a probe: another may be slow because it is large,
-// which says nothing about a small one.
+// wrote records an attempt of a write. Only a hopeless write counts as a probe: another write may be slow because it is
+// large, which says nothing about a small write.
 func (c *Cluster) wrote(now time.Duration, hopeless bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

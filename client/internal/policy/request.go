@@ -8,10 +8,10 @@ type Kind string
 // The kinds of calls.
 const (
 	Read    Kind = "read"
-	Write   Kind = "write"   // any that is not listed below
+	Write   Kind = "write"   // any write that is not listed below
 	Wait    Kind = "wait"    // an acquire that may queue
-	Renewal Kind = "renewal" // of leases or of a session
-	Release Kind = "release" // also the withdrawal of an acquire
+	Renewal Kind = "renewal" // a renewal of leases or of a session
+	Release Kind = "release" // a release, or the withdrawal of an acquire
 )
 
 // Request describes a call.
@@ -19,7 +19,7 @@ type Request struct {
 	Kind Kind
 	// Timeout is how long the caller waits, including any time in a resource's queue. It may be Never.
 	Timeout time.Duration
-	// RetryFor is how long attempts may start, once every endpoint has had one. A client with only one time limit
+	// RetryFor is how long attempts may start, once every endpoint has had an attempt. A client with only one time limit
 	// sets it to Timeout.
 	RetryFor time.Duration
 	// Patience, if set, is the longer hedge delay of a call whose duplicates have a cost.
@@ -35,9 +35,9 @@ type Outcome string
 const (
 	Decided     Outcome = "decided"     // the cluster's state refuses the call, which settles all of its attempts
 	Rejected    Outcome = "rejected"    // another attempt would be rejected too
-	Denied      Outcome = "denied"      // likewise, because the API key lacks a permission
+	Denied      Outcome = "denied"      // like Rejected, because the API key lacks a permission
 	KeyUnknown  Outcome = "key-unknown" // a 401, although another node may accept the key
-	KeyRefused  Outcome = "key-refused" // likewise for a key from a file, which may since have been replaced
+	KeyRefused  Outcome = "key-refused" // a 401 for a key from a file, which may since have been replaced
 	Busy        Outcome = "busy"        // a limit of the node or of the cluster is reached
 	Unavailable Outcome = "unavailable" // another attempt may succeed
 	Unknown     Outcome = "unknown"     // the attempt may have been applied, or may yet be
@@ -50,7 +50,7 @@ func (o Outcome) blamesKey() bool { return o == Denied || o == KeyUnknown || o =
 type Failure struct {
 	Outcome    Outcome
 	RetryAfter time.Duration
-	Position   int // with Queued
+	Position   int // the position in the queue, with Queued
 }
 
 // Attempt is one HTTP request of a call.
@@ -58,8 +58,8 @@ type Attempt struct {
 	Number   int // from 1
 	Endpoint int
 	Sent     time.Duration
-	Retry    bool // it follows a failure or silence, unlike a first attempt or a refresh
-	Hedge    bool // it follows silence
-	// Reconnect asks for a new connection: behind a TCP balancer, the idle ones may all lead to a failed node.
+	Retry    bool // the attempt follows a failure or silence, unlike a first attempt or a refresh
+	Hedge    bool // the attempt follows silence
+	// Reconnect asks for a new connection: behind a TCP balancer, the idle connections may all lead to a failed node.
 	Reconnect bool
 }
