@@ -5,10 +5,10 @@ type Blocker struct {
 	// Session is the server's session id, or the name of a prepared transaction.
 	Session string `json:"session"`
 	Role    string `json:"role,omitempty"`
-	// Resource is one that it holds, if known.
+	// Resource is a resource that the transaction holds, if known.
 	Resource string `json:"resource,omitempty"`
 	// Seconds is the transaction's age, or 0 if unknown.
 	Seconds int64 `json:"seconds"`
-	// End is the command that ends it and rolls it back.
+	// End is the command that ends the transaction and rolls it back.
 	End string `json:"end"`
 }

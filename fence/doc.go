@@ -27,7 +27,7 @@
 // # Seal before reading
 //
 // Call [Seal] after acquiring a lease and before reading the resource. Until the guard has seen the new token it
-// accepts the previous holder's writes, and one that lands between the new holder's read and write is lost.
+// accepts the previous holder's writes, and a write that lands between the new holder's read and write is lost.
 //
 // # Errors
 //

@@ -32,8 +32,9 @@ var (
 type BusyError struct {
 	Resource string // empty if the wait was not for one resource
 	Cause    error  // the driver's error
-	// Own is set by InTx if another call in this process had an open transaction with the same token. Until one of
-	// them commits, a lease's transactions wait for each other, unless the lease was sealed. In SQLite they always do.
+	// Own is set by InTx if another call in this process had an open transaction with the same token. A lease's
+	// transactions wait for each other until one of them commits, unless the lease was sealed. In SQLite they always wait
+	// for each other.
 	Own bool
 }
 
@@ -131,10 +132,10 @@ const (
 )
 
 // driverError holds the fields of a PostgreSQL error. In pgx and lib/pq, SQLState is a method, and the others are
-// fields, read by reflection so that this package needs neither. Bun's pgdriver has one method for all.
+// fields, read by reflection so that this package needs neither driver. Bun's pgdriver has one method for all fields.
 type driverError struct {
 	state, detail, where string
-	severity             string // in English, if the driver keeps that
+	severity             string // in English, if the driver keeps the untranslated text
 }
 
 // guardFunction matches the signature of one of the guard's functions. The server translates the words around it.

@@ -1,26 +1,26 @@
 package fence
 
-// Keep is a set of options that an installation of a SQL guard takes from the earlier one. Leave their fields zero.
-// Without an earlier installation they have their defaults.
+// Keep is a set of options that an installation of a SQL guard takes from the earlier installation. Leave their fields
+// zero. Without an earlier installation they have their defaults.
 //
 // A script from Plan cannot adapt to the database. It fails before it changes anything if one of these options is
 // stored with another value than its default.
 type Keep uint
 
-// Each of these keeps the field of [TableOptions] that it is named after.
+// Each of these constants keeps the field of [TableOptions] that it is named after.
 const (
 	KeepMode Keep = 1 << iota
 	KeepOperations
 	KeepColumns
 	KeepAllowInsert
 	KeepMaintainers
-	KeepWriters // only PostgreSQL stores a table's writers; the other guards never remove one
+	KeepWriters // only PostgreSQL stores a table's writers; the other guards never remove a writer
 	KeepLockTimeout
 	KeepNoEvict
 )
 
-// Reconfiguration compares an installation's options with those of the earlier one. They are written as flags of
-// highwater fence install.
+// Reconfiguration compares an installation's options with the options of the earlier installation. The options are
+// written as flags of highwater fence install.
 type Reconfiguration struct {
 	Changed []OptionChange `json:"changed,omitempty"`
 	// Kept lists the options of [Keep] that do not have their defaults.

@@ -6,9 +6,9 @@ import "github.com/highwater/highwater/lease"
 type Mode string
 
 const (
-	// Enforce rejects it.
+	// Enforce rejects the write.
 	Enforce Mode = "enforce"
-	// Report lets it pass and counts it; the status of the guard has the counts.
+	// Report lets the write pass and counts it; the status of the guard has the counts.
 	Report Mode = "report"
 )
 

@@ -43,6 +43,6 @@ type ResetRecord struct {
 	By        string      `json:"by"` // the account or user, as far as the store knows it
 	Authority string      `json:"authority"`
 	To        lease.Token `json:"to"`
-	Marks     int64       `json:"marks"`   // how many were lowered, including the minimum mark
-	Highest   lease.Token `json:"highest"` // the highest of them, before the reset
+	Marks     int64       `json:"marks"`   // how many marks were lowered, including the minimum mark
+	Highest   lease.Token `json:"highest"` // the highest of the lowered marks, before the reset
 }

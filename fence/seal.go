@@ -9,7 +9,7 @@ import (
 // tokens of ctx, and rejects older ones. Seal writes no data and needs only a writer's privileges.
 //
 // After an error that matches [ErrBusy], an older token's write is still in progress, and Seal can be called again.
-// After one that matches [ErrFenced], another holder has taken over.
+// After an error that matches [ErrFenced], another holder has taken over.
 //
 // Seal returns soon after ctx has ended, even if the store does not respond. It may still take effect afterwards.
 type Sealer interface {

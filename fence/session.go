@@ -24,7 +24,7 @@ type sessionEnded struct {
 }
 
 // disconnected reports whether err is what a driver returns for an evicted session. An SQLSTATE that gives another
-// reason, such as an idle timeout, is not.
+// reason, such as an idle timeout, does not count.
 func disconnected(err error) bool {
 	if state := readDriverError(err).state; state != "" {
 		return state == stateTerminated || strings.HasPrefix(state, "08")
@@ -46,7 +46,7 @@ func withoutCause(ctx context.Context, err error) error {
 	return err
 }
 
-// commitError classifies the error of a commit. Only pgx says whether it sent one.
+// commitError classifies the error of a commit. Only pgx says whether it has sent the COMMIT.
 // clients/testdata/commit-errors.csv has the cases.
 func commitError(err error) error {
 	var pgx interface{ SafeToRetry() bool }
@@ -67,8 +67,8 @@ func commitError(err error) error {
 	return err
 }
 
-// diagnose finds out whether a session ended by eviction. The server cannot say why it ends one, so this presents the
-// tokens again, in a transaction that it rolls back. A caller with a single connection cannot ask.
+// diagnose finds out whether a session ended by eviction. The server cannot say why it ends a session, so diagnose
+// presents the tokens again, in a transaction that it rolls back. A caller with a single connection cannot ask.
 func diagnose[T Tx](ctx context.Context, tokens []Token, begin func(context.Context) (T, error), e sessionEnded) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), confirmWait)
 	defer cancel()

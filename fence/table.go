@@ -38,10 +38,10 @@ type TableOptions struct {
 
 	// Cooperative installs only the marks and the means to present a token, and touches no table. A stale token is
 	// rejected, but a write without a token is not checked. It excludes Table, Resource, Mode and the exemptions.
-	// Writers are added to those of earlier cooperative installations; the installing role is always one.
+	// Writers are added to the writers of earlier cooperative installations; the installing role is always a writer.
 	Cooperative bool
 
-	// Keep names the options that stay as they are. The command line keeps all that it is not given.
+	// Keep names the options that stay as they are. The command line keeps every option that it is not given.
 	Keep Keep
 }
 
@@ -66,7 +66,7 @@ type MaintenanceRecord struct {
 }
 
 // UninstallScript selects what the script from a SQL guard's PlanUninstall removes: a table's guard, the cooperative
-// guard, or both. The script keeps the marks. It needs a guard in the database, and skips what that does not list.
+// guard, or both. The script keeps the marks. It needs a guard in the database, and skips what the guard does not list.
 type UninstallScript struct {
 	// Table is the name under which the table was installed. The table itself may be gone.
 	Table       string

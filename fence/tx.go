@@ -95,9 +95,10 @@ func once[T Tx](ctx context.Context, tokens []Token, begin func(context.Context)
 	return afterRollback(err, failed)
 }
 
-// afterRollback adds a rollback's failure to err, unless it shows that the transaction or its session has ended.
+// afterRollback adds a rollback's failure to err, unless the failure shows that the transaction or its session has
+// ended.
 func afterRollback(err, failed error) error {
-	var pgx interface{ SafeToRetry() bool } // closes its connection after any failed rollback
+	var pgx interface{ SafeToRetry() bool } // pgx closes its connection after any failed rollback
 	if failed == nil || disconnected(failed) || errors.As(failed, &pgx) ||
 		errors.Is(failed, sql.ErrTxDone) || errors.Is(failed, lease.ErrOutcomeUnknown) {
 		return err

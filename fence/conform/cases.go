@@ -31,7 +31,7 @@ const (
 	caseSimilarName       = 23 // Names are compared byte for byte.
 	caseQuotedName        = 24 // A name may contain quotes and other special characters.
 	caseOpenFirstWrite    = 25 // A successor waits for an open write that has just raised the mark, or that write fails.
-	caseOpenLaterWrite    = 26 // The same, for an open write whose token was already the mark.
+	caseOpenLaterWrite    = 26 // The same as case 25, for an open write whose token was already the mark.
 	caseLateDuringWrite   = 27 // A late write does not pass while the successor's write is open.
 	caseAbortedWrite      = 28 // After an aborted write, the mark and the previous holder's access agree.
 	caseRace              = 30 // If two holders write at the same moment, the newer value remains.
@@ -82,7 +82,7 @@ func (r *run) races() {
 				resource += fmt.Sprintf("/race-%d", n+1)
 			}
 			a := r.acquire(resource, "A")
-			r.introduce(a) // or A's write could never win
+			r.introduce(a) // otherwise A's write could never win
 			b := r.acquire(resource, "B")
 			late, value := r.newValue(), r.newValue()
 			var older, newer error
@@ -110,7 +110,7 @@ func (r *run) races() {
 // invalidTokens presents numbers outside the range of tokens.
 func (r *run) invalidTokens() {
 	numbers := []int64{0, -1}
-	if !r.Owners { // a guard that accepted one of these would lock the user's resource for good
+	if !r.Owners { // a guard that accepted such a number would lock the user's resource for good
 		numbers = append(numbers, int64(lease.MaxToken)+1, 1<<53, 1<<53+1, 1<<63-1)
 	}
 	for _, n := range numbers {
@@ -214,7 +214,7 @@ func (r *run) lostUpdates() {
 	}
 	a, b = r.acquirePairAround(r.Resource, "", r.introduce)
 	if errors.Is(r.seal(b), errors.ErrUnsupported) {
-		return // sealAndRestart reports it
+		return // sealAndRestart reports that the target cannot seal
 	}
 	what := fmt.Sprintf("A writes, after B (%d) has sealed, and then read", b.Number)
 	r.expectRejection(caseLostUpdate, path, what, a.Resource, a)

@@ -8,8 +8,8 @@ import (
 )
 
 // checksRows reports whether the scratch data requires a token of its own resource. A cooperative SQL guard checks only
-// the tokens that it is given. If it is broken, its level does not tell whether tables are guarded too, but the run fails
-// for that level anyway.
+// the tokens that it is given. If the guard is broken, its level does not tell whether tables are guarded too, but the
+// run fails for that level anyway.
 func (r *run) checksRows() bool {
 	hasGuardedTables := r.report.Level != fence.LevelCooperative && r.report.Level != fence.LevelNone
 	return !r.report.Cooperative || hasGuardedTables

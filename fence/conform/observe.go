@@ -19,7 +19,7 @@ type state struct {
 	mark  fence.Mark
 }
 
-// writtenBy is the state after a write of value with a token.
+// writtenBy returns the state after a write of value with a token.
 func writtenBy(t fence.Token, value string) state { return state{value, fence.Mark{Number: t.Number}} }
 
 // matches ignores the mark's holder, and the format of a number.
@@ -167,7 +167,7 @@ func isRejection(err error) bool {
 	return errors.Is(err, fence.ErrFenced) || errors.Is(err, fence.ErrNoToken) || errors.Is(err, ErrRefused)
 }
 
-// How many bytes of an error and of a value a report quotes.
+// These constants limit how many bytes of an error and of a value a report quotes.
 const (
 	maxQuotedError = 120
 	maxQuotedValue = 40
@@ -179,7 +179,7 @@ func verdict(err error) string {
 		return "accepted"
 	}
 	text, _, _ := strings.Cut(err.Error(), "\n")
-	text, _, _ = strings.Cut(text, " resource=") // the report names it
+	text, _, _ = strings.Cut(text, " resource=") // the report already names the resource
 	text = truncate(text, maxQuotedError)
 	switch {
 	case errors.Is(err, fence.ErrEvicted):
@@ -192,7 +192,7 @@ func verdict(err error) string {
 	return "failed (" + text + ")"
 }
 
-// equal compares a written value with one that was read back. A numeric column can return 1001 as 1001.00.
+// equal compares a written value with a value that was read back. A numeric column can return 1001 as 1001.00.
 func equal(a, b string) bool {
 	if a == b {
 		return true

@@ -19,7 +19,7 @@ func (r *run) overlaps() {
 	a, b := r.acquirePair(resource, "")
 	r.expectWrite(caseFirstToken, path, "A writes", a)
 	began := time.Now()
-	_ = r.seal(a) // only timed here
+	_ = r.seal(a) // this seal only measures the usual duration
 	r.blockedTime = max(minBlockedTime, blockedFactor*time.Since(began))
 
 	pending, _ := r.open(t, caseAbortedWrite, "B begins a write", b)
@@ -105,7 +105,7 @@ func (r *run) sealDuringWrite(t Opener, number int, a, b fence.Token) {
 	}
 	after, want := r.observe(a.Resource), writtenBy(b, value)
 	seen, ok := "B waited", sealErr == nil && commitErr == nil && after.matches(want)
-	if sealErr == nil && errors.Is(commitErr, fence.ErrEvicted) { // a slow commit is evicted like a stalled one
+	if sealErr == nil && errors.Is(commitErr, fence.ErrEvicted) { // a slow commit is evicted like a stalled write
 		ok = after.matches(writtenBy(b, before.value))
 	} else if overtook {
 		seen, ok = "B did not wait", isRejection(commitErr) && after.matches(writtenBy(b, before.value))

@@ -139,7 +139,7 @@ func (o *userPaths) RaisedBy(ctx context.Context, resource string) (who string, 
 	return "", nil, nil
 }
 
-// substitution has the values of the placeholders. token is empty in a write without one.
+// substitution has the values of the placeholders. token is empty in a write without a token.
 type substitution struct{ token, resource, value string }
 
 // Write implements Target. Paths have no placeholder for the holder.

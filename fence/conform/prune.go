@@ -20,7 +20,7 @@ type Pruner interface {
 // Pruning describes a rehearsal.
 type Pruning struct {
 	Floor        lease.Token // the new minimum mark
-	Keep, Remove []string    // resources with and without a live lease below it
+	Keep, Remove []string    // the resources with (Keep) and without (Remove) a live lease below Floor
 	Present      []fence.Token
 }
 

@@ -53,7 +53,7 @@ func (r *run) restart() (state, error) {
 	ctx, cancel := context.WithTimeout(r.ctx, restartTimeout)
 	defer cancel()
 	for {
-		poll := *r // its failure must not end the run
+		poll := *r // a copy, so that a failed read does not end the run
 		poll.ctx = ctx
 		after := poll.observe(r.Resource)
 		if poll.err == nil {

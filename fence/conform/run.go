@@ -14,7 +14,7 @@ import (
 
 // Leases is the authority that issues the check's tokens.
 type Leases interface {
-	// Acquire acquires a resource's lease for a holder, ending the lease that it acquired there before. The new one
+	// Acquire acquires a resource's lease for a holder, ending the lease that it acquired there before. The new lease
 	// lasts until the next call for that resource, or the end of the run.
 	Acquire(ctx context.Context, resource, holder string) (lease.Lease, error)
 }
@@ -42,7 +42,8 @@ const (
 	// its usual duration.
 	minBlockedTime = 300 * time.Millisecond
 	blockedFactor  = 10
-	// busyAttempts limits the attempts at a write that finds the resource busy, and maxRetryAfter each wait between.
+	// busyAttempts limits the attempts at a write that finds the resource busy, and maxRetryAfter limits each wait
+	// between them.
 	busyAttempts  = 5
 	maxRetryAfter = 10 * time.Minute
 	// races is how often two holders write at the same moment.
@@ -161,7 +162,7 @@ func (r *run) acquirePair(resource, path string) (a, b fence.Token) {
 	return r.acquirePairAround(resource, path, func(fence.Token) {})
 }
 
-// writeAsFirst is acquirePair with a write of A. That comes last, unless the guard requires A's lease to be live.
+// writeAsFirst is acquirePair with a write by A. The write comes last, unless the guard requires A's lease to be live.
 func (r *run) writeAsFirst(reportedPath, path string) (a, b fence.Token) {
 	write := func(a fence.Token) { r.expectWrite(caseFirstToken, path, "A writes", a) }
 	if r.report.ConfirmsTokens {
@@ -183,7 +184,7 @@ func (r *run) introduce(token fence.Token) {
 func (r *run) acquirePairAround(resource, path string, between func(a fence.Token)) (a, b fence.Token) {
 	mark := r.mark(resource)
 	if a = r.acquire(resource, "A"); a.Number == mark.Number && mark.Holder == "" {
-		// fence raise --from-authority sets the mark to the next token, so A needs the one after it.
+		// fence raise --from-authority sets the mark to the next token, so A needs the token after that.
 		a = r.acquire(resource, "A")
 	}
 	between(a)

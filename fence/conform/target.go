@@ -17,8 +17,8 @@ import (
 	"github.com/highwater/highwater/fence"
 )
 
-// ProbeResource is the resource for the check's scratch data, and the prefix of the other names that it uses. These
-// names are reserved: unlike any other marks, theirs are removed after a run.
+// ProbeResource is the resource for the check's scratch data, and the prefix of the other names that the check uses.
+// These names are reserved: unlike any other marks, their marks are removed after a run.
 const ProbeResource = "fence-verify"
 
 // IsProbe reports whether a resource is reserved for the check.
@@ -26,8 +26,8 @@ func IsProbe(resource string) bool {
 	return resource == ProbeResource || strings.HasPrefix(resource, ProbeResource+"/")
 }
 
-// Target is a guarded store, as the check sees it. Each guard's package has one, called Prober, that writes to scratch
-// data and removes it in Close. [OwnersPaths] makes one from the user's write paths.
+// Target is a guarded store, as the check sees it. Each guard's package has a Target, called Prober, that writes to
+// scratch data and removes the data in Close. [OwnersPaths] makes a Target from the user's write paths.
 //
 // The check calls one method at a time, except that two calls of Write can overlap.
 type Target interface {
@@ -110,8 +110,8 @@ func (h *heldWrite) Abort(context.Context) error {
 
 // Witness is a Target that knows which account raised a mark. The report uses it to show whose write access was tested.
 type Witness interface {
-	// RaisedBy returns that account, as in Access.Who, and the objects that its transaction wrote to, as in
-	// Access.What. wrote is nil if they are unknown.
+	// RaisedBy returns the account that raised the resource's mark, as in Access.Who, and the objects that its
+	// transaction wrote to, as in Access.What. wrote is nil if the objects are unknown.
 	RaisedBy(ctx context.Context, resource string) (who string, wrote []string, err error)
 }
 
@@ -138,7 +138,7 @@ type About struct {
 type Access struct {
 	Who  string `json:"who"`  // a role, user or trigger
 	What string `json:"what"` // a table or setting
-	May  string `json:"may"`  // its permissions there
+	May  string `json:"may"`  // Who's permissions on What
 	// Tried lists the user's paths that wrote as Who. Run sets it.
 	Tried string `json:"tried,omitempty"`
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// The paths of the admin API. Listing and changing marks needs the admin key. The rest is open, because a guarded write
-// reveals or does as much.
+// The paths of the admin API. Listing and changing marks needs the admin key. The other paths are open, because a
+// guarded write reveals or does as much.
 const (
 	adminPrefix = "/.highwater/fence/"
 	sealPath    = adminPrefix + "seal"
@@ -119,7 +119,7 @@ func (p *Proxy) serveAdmin(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// decode reads a JSON body of up to limit bytes. Only callers with the admin key can send one.
+// decode reads a JSON body of up to limit bytes. Only callers with the admin key can send a body.
 func (p *Proxy) decode(w http.ResponseWriter, r *http.Request, limit int64, body any) error {
 	err := json.UnmarshalRead(http.MaxBytesReader(w, r.Body, limit), body, json.RejectUnknownMembers(true))
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
@@ -130,7 +130,8 @@ func (p *Proxy) decode(w http.ResponseWriter, r *http.Request, limit int64, body
 
 func (p *Proxy) serveStatus(http.ResponseWriter, *http.Request) (any, error) { return p.Status() }
 
-// serveReady ignores the service and the cluster: taking the proxy out of service would help with neither.
+// serveReady reports whether marks can be saved. It ignores the service and the cluster: taking the proxy out of
+// service would help with neither.
 func (p *Proxy) serveReady(http.ResponseWriter, *http.Request) (any, error) {
 	response := textResponse{http.StatusOK, "text/plain; charset=utf-8", "ready\n"}
 	if err := p.store.CheckWritable(); err != nil {

@@ -22,8 +22,8 @@ type Authority interface {
 
 var errForbidden = &lease.Error{Code: lease.CodeForbidden}
 
-// promptConfirmation is shorter than a client's timeout. After a slower confirmation, a client that seems to have left may
-// have given up and sent a newer write, which its first one must not overwrite.
+// promptConfirmation is shorter than a client's timeout. After a slower confirmation, a client that seems to have left
+// may have given up and sent a newer write, which its first write must not overwrite.
 const promptConfirmation = 250 * time.Millisecond
 
 // confirm rejects a token that does not hold its resource's lease, if the proxy has an authority. It changes no mark.
@@ -32,7 +32,7 @@ func (p *Proxy) confirm(ctx context.Context, t fence.Token) error {
 	if p.leases == nil {
 		return nil
 	}
-	if err := p.gates.Check(t); err != nil { // needs no read
+	if err := p.gates.Check(t); err != nil { // this check needs no read of the cluster
 		return err
 	}
 	// net/http also cancels ctx if the client has only closed its sending side, and still awaits the response.
@@ -51,7 +51,7 @@ func (p *Proxy) confirm(ctx context.Context, t fence.Token) error {
 	case err != nil:
 		return &lease.Error{Code: lease.CodeNoLeader,
 			Detail: fmt.Sprintf("the proxy cannot ask the cluster about the lease %s: %v", t.Resource, err)}
-	case !holds: // with the code that makes every released client stop
+	case !holds: // stale-token is the code that makes every released client stop
 		return &lease.Error{Code: lease.CodeStaleToken,
 			Detail: fmt.Sprintf("this request needs the lease %s, which token %d does not hold", t.Resource, t.Number)}
 	}
@@ -61,8 +61,8 @@ func (p *Proxy) confirm(ctx context.Context, t fence.Token) error {
 // recheckDelay is the pause between checks of a cluster that has not responded since the start.
 const recheckDelay = 10 * time.Second
 
-// checkAuthority makes wrong credentials show before the first write. It repeats a failed check, because the cluster may
-// start later, or learn the API key later, and logs each change of the result.
+// checkAuthority reveals wrong credentials before the first write. It repeats a failed check, because the cluster may
+// start later, or learn the API key later. It logs each change of the result.
 func (p *Proxy) checkAuthority(ctx context.Context) {
 	for logged := ""; ; {
 		err := p.readExamples(ctx)

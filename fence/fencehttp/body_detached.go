@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// interruptEvery is how often a read is interrupted until it returns. One that is just beginning replaces the deadline.
+// interruptEvery is how often a read is interrupted until it returns. One interruption is not enough, because a read
+// that is just beginning replaces the deadline.
 const interruptEvery = 10 * time.Millisecond
 
 var errServiceGone = errors.New("the connection to the service ended within the request's body")
@@ -23,21 +24,21 @@ var errServiceGone = errors.New("the connection to the service ended within the 
 //     256 KiB more.
 //   - A transport waits for the read in progress before it reports an error or, with HTTP/2, ends a response.
 //
-// A deadline cannot end that read, because it would also cancel the client's request. So the read is left running until
-// the exchange is over. It runs in a coroutine, because a switch to that wakes no thread, as a handover to a goroutine
-// would for each read.
+// A deadline cannot end that read, because the deadline would also cancel the client's request. So the read is left
+// running until the exchange is over. It runs in a coroutine, because switching to a coroutine wakes no thread, whereas
+// a handover to a goroutine would wake a thread for each read.
 type detachedBody struct {
 	source io.Reader
-	ended  chan struct{} // is closed once source is no longer read
+	ended  chan struct{} // closed once source is no longer read
 
-	mu     sync.Mutex // is held while the coroutine runs
+	mu     sync.Mutex // held while the coroutine runs
 	next   func() (int, error, bool)
-	buffer []byte // has the length of the next read
+	buffer []byte // the buffer for the next read, cut to the read's length
 
 	open    context.Context
 	close   context.CancelCauseFunc
 	conn    atomic.Pointer[patientConn] // nil with a Config.Transport
-	watched *patientConn                // by Read
+	watched *patientConn                // the connection whose end Read already watches
 }
 
 func newDetachedBody(source io.Reader) *detachedBody {
@@ -98,7 +99,7 @@ func (b *detachedBody) resume(ownTransport bool) (int, error) {
 
 // reads yields the result of each read of source. If the body is closed meanwhile, another goroutine yields in its place.
 func (b *detachedBody) reads(yield func(int, error) bool) {
-	var owed atomic.Bool // whoever clears it yields
+	var owed atomic.Bool // a yield is owed; whoever clears the flag must yield
 	gaveUp := make(chan struct{})
 	context.AfterFunc(b.open, func() {
 		defer close(gaveUp)
@@ -130,7 +131,7 @@ func (b *detachedBody) Close() error {
 }
 
 // abandon ends the read of an incomplete body, which must not outlive the handler. Unless hangUp is set, net/http then
-// reads some more of it, because a client may look for its response only after it has sent everything.
+// reads some more of the body, because a client may look for its response only after it has sent everything.
 func (b *detachedBody) abandon(control *http.ResponseController, hangUp bool) {
 	b.close(http.ErrBodyReadAfterClose)
 	for reading := true; reading; {

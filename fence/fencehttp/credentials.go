@@ -25,7 +25,7 @@ func proxyCredentials(r *http.Request) (user, password string, found bool) {
 	return "", "", false
 }
 
-// checkNamedLease rejects a token whose credentials name another lease than the one that the request needs.
+// checkNamedLease rejects a token whose credentials name a different lease from the lease that the request needs.
 func checkNamedLease(r *http.Request, t fence.Token) error {
 	user, _, _ := proxyCredentials(r)
 	held, named, err := proxyuser.Resource(user)
@@ -36,7 +36,7 @@ func checkNamedLease(r *http.Request, t fence.Token) error {
 		return lease.BadRequest(credentialsHeader, "the user must be %s, or %s and the lease's name in base64url without padding",
 			proxyuser.Plain, proxyuser.Prefix)
 	}
-	if held != t.Resource { // with the code that makes every released client stop
+	if held != t.Resource { // stale-token is the code that makes every released client stop
 		return &lease.Error{Code: lease.CodeStaleToken,
 			Detail: fmt.Sprintf("this request needs the lease %s, but token %d is for %s", t.Resource, t.Number, held)}
 	}

@@ -22,8 +22,8 @@ var errNotResent = errors.New("the service closed the connection or reset the st
 //     That guarantees that it has not run the request (RFC 9113, section 8.7).
 //   - With HTTP/1.1, a reused connection has broken, and the request looks idempotent.
 //
-// Only the first two may be repeated. A trace does not show why an HTTP/2 request is resent, and a Config.Transport may
-// have other reasons than net/http.
+// Only the first two cases may be repeated. A trace does not show why an HTTP/2 request is resent, and a
+// Config.Transport may have other reasons than net/http.
 type onceTransport struct {
 	http.RoundTripper
 	onlyRefusals bool // the transport is the proxy's own, so only a refusal makes it resend an HTTP/2 request
@@ -34,7 +34,7 @@ func (t onceTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Body != nil || rules.IsRead(r.Method) && !x.isGuarded() {
 		return t.RoundTripper.RoundTrip(r)
 	}
-	ctx, cancel := context.WithCancelCause(r.Context()) // which ends with the exchange
+	ctx, cancel := context.WithCancelCause(r.Context()) // ends with the exchange, so cancel need not be called
 	var sentHTTP1, sentHTTP2 atomic.Bool
 	idempotent := looksIdempotent(r)
 	resp, err := t.RoundTripper.RoundTrip(r.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
@@ -65,7 +65,7 @@ func (t onceTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// looksIdempotent follows the documentation of http.Transport.
+// looksIdempotent reports whether net/http takes r for idempotent, by the rules in the documentation of http.Transport.
 func looksIdempotent(r *http.Request) bool {
 	return rules.IsRead(r.Method) || r.Header["Idempotency-Key"] != nil || r.Header["X-Idempotency-Key"] != nil
 }

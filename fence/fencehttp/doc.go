@@ -10,7 +10,7 @@
 //
 // # How the proxy orders requests
 //
-// Config.Rules map a request to a resource. A token below the resource's mark is rejected, and an equal one is
+// Config.Rules map a request to a resource. A token below the resource's mark is rejected, and an equal token is
 // forwarded. For a larger token the proxy
 //
 //  1. fsyncs the raised mark, so that older requests are rejected even after a crash;

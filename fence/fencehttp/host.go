@@ -22,8 +22,8 @@ func (p *Proxy) isForAnotherHost(r *http.Request) bool {
 	return p.isProxied(r) && address(&url.URL{Host: r.Host}) != address(p.target)
 }
 
-// checkDestination rejects tunnels, and requests for another host. That includes the admin API, or this proxy would
-// confirm a seal that was meant for another one.
+// checkDestination rejects tunnels, and requests for another host. That includes requests to the admin API, or this
+// proxy would confirm a seal that was meant for another proxy.
 func (p *Proxy) checkDestination(r *http.Request) error {
 	switch {
 	case r.Method == http.MethodConnect:
@@ -37,8 +37,8 @@ func (p *Proxy) checkDestination(r *http.Request) error {
 	return nil
 }
 
-// signedHost returns the Host for the service: the spelling that a proxied program has used, and may have
-// signed, or "" for that of the target. Signers omit the default port.
+// signedHost returns the Host for the service: the spelling that a proxied program has used, and may have signed, or ""
+// for the target's own spelling. Signers omit the default port.
 func (p *Proxy) signedHost(r *http.Request) string {
 	if !p.isProxied(r) {
 		return ""

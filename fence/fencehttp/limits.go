@@ -31,7 +31,7 @@ func (p *Proxy) reserve(r *http.Request, buffer int64) (release func(), err erro
 	size := buffer + int64(len(r.RequestURI))
 	for name, values := range r.Header {
 		for _, value := range values {
-			const overhead = 64                                // of a map entry and a slice
+			const overhead = 64                                // the bytes of a map entry and a slice
 			size += int64(len(name) + len(value) + 2*overhead) // the forwarded request has a copy of the map
 		}
 	}
@@ -53,7 +53,8 @@ func (p *Proxy) reserve(r *http.Request, buffer int64) (release func(), err erro
 	}, nil
 }
 
-// isCrowded reports whether requests occupy half of the connections, so that stalled ones could soon keep others out.
+// isCrowded reports whether requests occupy half of the connections, so that stalled requests could soon keep others
+// out.
 func (p *Proxy) isCrowded() bool {
 	return 2*p.reserved.Load() >= int64(p.limits.Usage().MaxConnections)
 }

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// Each message or error code gets logLines in a logPeriod, so a flood of one does not hide the others.
+	// Each message or error code gets logLines lines in a logPeriod, so a flood of one kind does not hide the others.
 	logLines  = 5
 	logPeriod = 10 * time.Second
 	// maxLogged is how many characters of a client's text are logged in one field.
@@ -32,7 +32,7 @@ type logQuota struct {
 	left, omitted int
 }
 
-// rejection says why a request was rejected, because many programs do not show the body of a response.
+// rejection logs why a request was rejected, because many programs do not show the body of a response.
 func (l *boundedLog) rejection(e *lease.Error, fields ...any) {
 	l.add(string(e.Code), hclog.Warn, "rejected a request", append(fields, "code", string(e.Code), "reason", loggable(e.Error())))
 }
@@ -55,7 +55,7 @@ func (l *boundedLog) add(kind string, level hclog.Level, message string, fields 
 	l.logger.Log(level, message, fields...)
 }
 
-// takeLine reports whether a line may be logged, and how many were omitted since the kind's previous one.
+// takeLine reports whether a line may be logged, and how many lines were omitted since the kind's previous line.
 func (l *boundedLog) takeLine(kind string) (omitted int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -73,7 +73,8 @@ func (l *boundedLog) takeLine(kind string) (omitted int, ok bool) {
 	return omitted, ok
 }
 
-// logFields leaves out the query, which can hold a signature, and another host's path, which can be a secret.
+// logFields returns the log fields that describe a request. It leaves out the query, which can hold a signature, and
+// another host's path, which can be a secret.
 func (p *Proxy) logFields(r *http.Request) []any {
 	fields := []any{"client", r.RemoteAddr, "method", loggable(r.Method)}
 	if !p.isForAnotherHost(r) && (r.URL.Host == "" || address(r.URL) == address(p.target)) {

@@ -65,8 +65,8 @@ func (c Remote) Above(ctx context.Context, limit lease.Token) ([]fence.NamedMark
 	return list.Marks, err
 }
 
-// Reset records a reset and lowers its marks. It returns those that it lowered, even with fence.ErrBusy, which means
-// that a request with one of the marks is in flight. It needs Key.
+// Reset records a reset and lowers its marks. It returns the marks that it lowered, even with fence.ErrBusy, which
+// means that a request with one of the marks is in flight. It needs Key.
 func (c Remote) Reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, error) {
 	var list markList
 	err := c.do(ctx, http.MethodPost, resetPath, resetBody(r), &list)

@@ -5,9 +5,9 @@ import "time"
 // reviewLastStop decides whether an earlier proxy may have forwarded requests that the state does not show, and makes
 // tokens wait for them.
 //
-// If the rules have changed, every token waits: such a request may have needed no token, or that of another resource.
-// If the state may be outdated, new tokens wait, but only with an authority. Without one, waiting would not help,
-// because the marks may be lost too.
+// If the rules have changed, every token waits: such a request may have needed no token, or the token of another
+// resource. If the state may be outdated, new tokens wait, but only with an authority. Without an authority, waiting
+// would not help, because the marks may be lost too.
 func (p *Proxy) reviewLastStop() {
 	now, rules := time.Now(), p.rules.String()
 	end := now.Add(p.quarantine)
@@ -25,7 +25,7 @@ func (p *Proxy) reviewLastStop() {
 		return
 	case p.store.IsNew():
 		doubt = "the state directory is new"
-	case age < 0 || age > p.quarantine: // it may be a backup
+	case age < 0 || age > p.quarantine: // the state may be a backup
 		doubt = "the state directory shows no recent orderly stop"
 	default:
 		return
@@ -51,7 +51,7 @@ func (p *Proxy) recordStop() {
 	if !now.Before(p.doubtUntil) {
 		_ = p.store.RecordStop(p.rules.String())
 	}
-	unguarded := p.unguarded.Load() // first, because a request is noted before it leaves this count
+	unguarded := p.unguarded.Load() // read first, because a request is noted before it leaves this count
 	inFlight, quarantined := p.gates.Activity()
 	until := p.unrecordedUntil.Load()
 	if unguarded == 0 && inFlight == 0 && len(quarantined) == 0 && (until == nil || !now.Before(*until)) {

@@ -30,8 +30,8 @@ func (p *Proxy) checkRename(r *http.Request, resource string) error {
 	return nil
 }
 
-// renamedKeys returns each key that a store may take for the source of a rename. Stores read that with or without its
-// bucket and a query, and disagree about +. A malformed source is the empty key.
+// renamedKeys returns each key that a store may take for the source of a rename. Stores read the source with or without
+// its bucket and a query, and disagree about +. A malformed source is the empty key.
 func renamedKeys(r *http.Request) (keys []string) {
 	sources := slices.Clone(r.Header[renameHeader])
 	for name, values := range r.URL.Query() {

@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/fence/fencehttp/internal/rules"
 )
 
-// statusClass groups the service's responses. The first five follow the first digit of the status.
+// statusClass groups the service's responses. The first five classes follow the first digit of the status.
 type statusClass int
 
 const (
@@ -29,14 +29,14 @@ func classOf(status int) statusClass {
 }
 
 // suspiciousStreak is how many requests in a row must be denied or get no response before the proxy logs a warning. A
-// single one is ordinary.
+// single such request is ordinary.
 const suspiciousStreak = 5
 
 // responses counts how the service has responded to reads, or to writes. They are kept apart because a store that
 // denies every write still serves reads.
 type responses struct {
 	classes [len(classLabels)]atomic.Uint64
-	streak  atomic.Int64 // of failures
+	streak  atomic.Int64 // the number of consecutive failures
 }
 
 func (r *responses) byClass() map[string]uint64 {

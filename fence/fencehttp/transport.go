@@ -45,7 +45,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	token, err := selectToken(r)
 	if err != nil {
 		if r.Body != nil {
-			r.Body.Close() // as RoundTrip must
+			r.Body.Close() // a RoundTripper must close the body
 		}
 		return nil, err
 	}
@@ -196,7 +196,8 @@ func seal(ctx context.Context, client *http.Client, proxy string, token fence.To
 	return err
 }
 
-// unavailableError is fence.ErrBusy, because a retry can succeed. It lacks that error's text, which blames an older write.
+// unavailableError matches fence.ErrBusy, because a retry can succeed. It lacks ErrBusy's text, which blames an older
+// write.
 type unavailableError struct{ error }
 
 func (e unavailableError) Unwrap() []error { return []error{fence.ErrBusy, e.error} }

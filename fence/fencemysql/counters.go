@@ -5,9 +5,9 @@ package fencemysql
 //
 // Every block pays for the first reading, whose cost grows with the number of counters. Over 50 kinds of statement
 // commit, so their sum is taken from the guard, which has just computed it: see fence.current_transaction in
-// fence/mysql/sql/claims.sql. Only a block whose transaction has ended reads them all.
+// fence/mysql/sql/claims.sql. Only a block whose transaction has ended reads all the counters.
 const (
-	// namedCounters are the counters that are needed one by one, and namedColumns makes columns of those for inBlock.
+	// namedCounters are the counters that are needed one by one, and namedColumns turns them into columns for inBlock.
 	namedCounters = "'Handler_rollback', 'Com_rollback', 'Com_begin', 'Com_set_option', 'Com_unlock_tables'"
 	namedColumns  = "SUM(IF(Variable_name = 'Handler_rollback', Variable_value, 0)) undone, " +
 		"SUM(IF(Variable_name = 'Com_rollback', Variable_value, 0)) rollbacks, " +
@@ -27,8 +27,8 @@ const (
 		"JSON_VALUE(@fence_counters, '$.COM_UNLOCK_TABLES') unlocks, " +
 		"SUBSTRING_INDEX(@fence_start, ';', 1) guard) saved"
 
-	// savedCommits takes the named counters out of the guard's transaction number. That number is twice its sum, plus 1
-	// if autocommit is on, in which case the sum lacks two of them.
+	// savedCommits takes the named counters out of the guard's transaction number. That number is twice the guard's sum
+	// of counters, plus 1 if autocommit is on, in which case the sum lacks two of the named counters.
 	savedCommits = "(saved.guard DIV 2 - saved.rollbacks - saved.begins - saved.unlocks - " +
 		"IF(saved.guard MOD 2, 0, saved.sets + saved.undone))"
 
@@ -46,7 +46,7 @@ const (
 	// implicitCommits matches the counters of DDL and of the other common statements that commit.
 	implicitCommits = "Variable_name RLIKE '^Com_(alter|analyze|check$|create|drop|flush|grant|lock|optimize|" +
 		"rename|repair|revoke|truncate)' AND Variable_name NOT LIKE '%temporary%'"
-	// isAdministrative matches what else the guard takes for a commit, such as CACHE INDEX, RESET and XA.
+	// isAdministrative matches the other statements that the guard takes for a commit, such as CACHE INDEX, RESET and XA.
 	isAdministrative = isCommitCounter + " AND Variable_name <> 'Com_commit' AND NOT (" + implicitCommits + ")"
 
 	// inBlock is a table with one row, which counts what has happened since saveCounters:

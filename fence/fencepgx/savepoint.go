@@ -31,7 +31,7 @@ func inSavepoint(ctx context.Context, db DB, options pgx.TxOptions, fn func(pgx.
 	if options != (pgx.TxOptions{}) {
 		return errors.New("options must be empty inside an open transaction; give them to that transaction")
 	}
-	// This savepoint encloses those of pgx, whose names can equal the caller's. Its handle is never committed or
+	// This savepoint encloses pgx's savepoints, whose names can equal the caller's. Its handle is never committed or
 	// rolled back, which would end the caller's transaction.
 	outer, err := db.BeginTx(ctx, pgx.TxOptions{BeginQuery: "savepoint fence_block"})
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/fence/internal/redisonce"
 )
 
-// call runs a function of the guard. Only if that is repeatable may go-redis resend it after losing a reply.
+// call runs a function of the guard. go-redis may resend the call after losing a reply only if repeatable is set.
 func call(ctx context.Context, db DB, repeatable bool, function string, keys []string, args []any) *redis.Cmd {
 	if client, ok := db.(redisonce.Processor); ok && !repeatable {
 		return redisonce.FCall(ctx, client, function, keys, args...)

@@ -14,8 +14,9 @@ const insertClaim = "INSERT INTO fence_claim (resource, token, holder) VALUES (?
 // so the statement lasts as long as the pool, and a strong pointer to it would keep a closed pool in memory.
 var prepared sync.Map
 
-// preparedClaim returns insertClaim for a pool. Compiling it with the guard's triggers takes a third of a short block.
-// SQLite compiles it again after a change of the schema or of a pragma. The caller must not hold a connection.
+// preparedClaim returns insertClaim, prepared for a pool. Compiling the statement with the guard's triggers takes a
+// third of a short block's time. SQLite compiles it again after a change of the schema or of a pragma. The caller must
+// not hold a connection.
 func preparedClaim(ctx context.Context, db *sql.DB) (*sql.Stmt, error) {
 	key := weak.Make(db)
 	if known, ok := prepared.Load(key); ok {

@@ -32,12 +32,12 @@ const (
 	dataDir   = "data"
 	markDir   = "marks"
 	lockDir   = "locks"
-	guardLock = ".least" // in lockDir, for changes to guardFile
+	guardLock = ".least" // the lock in lockDir for changes to guardFile
 )
 
 // guard is the content of guardFile.
 type guard struct {
-	Version int `json:"version"` // of the directory's format
+	Version int `json:"version"` // the version of the directory's format
 	// Least is the minimum mark, which applies to every resource.
 	Least lease.Token `json:"least"`
 	// Lost keeps the evidence of lost marks across a reset, until all marks are raised.
@@ -171,7 +171,7 @@ func (d *Dir) update(ctx context.Context, t fence.Token, do func(*File) error) e
 		return err
 	}
 	next, err := writer.Admit(t, mark)
-	// A token that equals the minimum mark needs a file too: content without one looks like a lost mark.
+	// A token that equals the minimum mark needs a mark file too: content without a mark file looks like a lost mark.
 	if err == nil && (next != mark || mark.Holder == "" && !d.hasMark(name)) {
 		err = d.setMark(t.Resource, next)
 	}

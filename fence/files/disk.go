@@ -135,8 +135,8 @@ func makeDir(dir, name string) error {
 	})
 }
 
-// openLock opens a lock file, creating it if necessary. A new one appears with its final owner, and never replaces
-// one that another process has just created.
+// openLock opens a lock file, creating it if necessary. A new lock file appears with its final owner, and never
+// replaces a file that another process has just created.
 func openLock(dir, name string) (*os.File, error) {
 	path := filepath.Join(dir, name)
 	if os.Geteuid() != 0 {

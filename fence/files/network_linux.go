@@ -3,7 +3,7 @@ package files
 import "golang.org/x/sys/unix"
 
 // networks names the file systems that several machines can mount, by their statfs(2) type. FUSE is included because it
-// may be one.
+// may be such a file system.
 var networks = map[uint32]string{
 	unix.NFS_SUPER_MAGIC:   "NFS",
 	unix.CIFS_SUPER_MAGIC:  "SMB",

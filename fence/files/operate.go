@@ -42,7 +42,7 @@ func Install(dir string) error {
 	}
 	if _, openErr := Open(dir); openErr != nil { // otherwise a concurrent install has succeeded
 		for _, path := range missing {
-			_ = syscall.Rmdir(path) // only if it exists and is empty
+			_ = syscall.Rmdir(path) // succeeds only if the directory exists and is empty
 		}
 	}
 	return err
@@ -236,11 +236,11 @@ func (d *Dir) MarkFile(resource string) string {
 	return filepath.Join(d.path, markDir, writer.FileName(resource))
 }
 
-// Raise raises a resource's mark, or all marks and the minimum mark if resource is empty. It never lowers one, and
-// returns how many it raised. A raised mark has no holder until its token is presented.
+// Raise raises a resource's mark, or all marks and the minimum mark if resource is empty. It never lowers a mark, and
+// returns how many marks it raised. A raised mark has no holder until its token is presented.
 //
-// Raise waits for the writers that were already admitted. If one takes longer than DefaultLockTimeout, the error is
-// fence.ErrBusy: a single mark is then unchanged, but a raise of all marks has taken effect.
+// Raise waits for the writers that were already admitted. If a writer takes longer than DefaultLockTimeout, the error
+// is fence.ErrBusy: a single mark is then unchanged, but a raise of all marks has taken effect.
 //
 // A corrupt mark is never replaced, because that might lower it. Raising all marks repairs a directory that has lost
 // its marks or its minimum mark; [Open] returns such a directory along with its error.

@@ -33,8 +33,8 @@ func (d *Dir) Above(limit lease.Token) (all []fence.NamedMark, err error) {
 	return all, err
 }
 
-// Reset records a reset and lowers its marks. It returns those that it lowered, even with an error. The error is
-// fence.ErrBusy if a writer keeps the lock of one for DefaultLockTimeout.
+// Reset records a reset and lowers its marks. It returns the marks that it lowered, even with an error. The error is
+// fence.ErrBusy if a writer keeps a mark's lock for DefaultLockTimeout.
 func (d *Dir) Reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, error) {
 	unlock, err := d.lock(ctx, guardLock)
 	if err != nil {
@@ -56,7 +56,7 @@ func (d *Dir) Reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, erro
 		if err != nil || g.Least != m.Token {
 			return false, err
 		}
-		// Rewriting the file would hide the evidence.
+		// Rewriting the file would hide the evidence of lost marks, so record it.
 		if g.Lost, err = d.lostMarks(g); err != nil {
 			return false, err
 		}

@@ -86,7 +86,7 @@ func grantees(ctx context.Context, q sqlrows.Querier, procedure string) ([]strin
 var writePrivileges = []string{"INSERT", "UPDATE", "DELETE"}
 
 // writersOf returns the named writers or, if there are none, all accounts that may write to the table. A cooperative
-// guard has only named ones.
+// guard has only named writers.
 func writersOf(ctx context.Context, q sqlrows.Querier, t table, named []string) (writers []string, err error) {
 	if len(named) > 0 || t.isCooperative() {
 		return named, nil
@@ -111,8 +111,8 @@ var impersonationPrivileges = []string{
 	"SET_ANY_DEFINER", "SET_USER_ID", "FILE",
 }
 
-// bypassPrivileges returns the table privileges that allow emptying or changing it without firing its triggers. In
-// MariaDB, CREATE allows turning its rows into a partition of another table.
+// bypassPrivileges returns the privileges that allow emptying or changing a table without firing its triggers. In
+// MariaDB, CREATE allows turning the table's rows into a partition of another table.
 func bypassPrivileges(ctx context.Context, q sqlrows.Querier) ([]string, error) {
 	var mariaDB bool
 	err := q.QueryRowContext(ctx, "SELECT VERSION() LIKE '%MariaDB%'").Scan(&mariaDB)

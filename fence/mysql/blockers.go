@@ -16,7 +16,8 @@ type openClaim struct {
 	session int64
 }
 
-// openClaims must run outside a transaction, so that the slots it tests are free again at once.
+// openClaims lists the transactions that have announced claims. It must run outside a transaction, so that the slots it
+// tests are free again at once.
 func openClaims(ctx context.Context, conn *sql.Conn) (open []openClaim, err error) {
 	owned, err := sqlrows.Texts(ctx, conn,
 		"SELECT slot FROM fence.slots WHERE IS_USED_LOCK(CONCAT('fence', LPAD(slot, 4, '0'))) IS NOT NULL")
@@ -61,12 +62,12 @@ func (c openClaim) lowestResource(ctx context.Context, conn *sql.Conn) (string, 
 	return names[0], nil
 }
 
-// blockers lists the transactions that have outlasted the grace period and have an announced claim or keep
-// another waiting for a mark, and all prepared transactions. While eviction is off no claim is announced, so it lists
-// all that have locked rows. With an error, it returns what it has found so far.
+// blockers lists the transactions that have outlasted the grace period and have an announced claim or keep another
+// transaction waiting for a mark, and all prepared transactions. While eviction is off no claim is announced, so
+// blockers lists every such long transaction that has locked rows. With an error, it returns what it has found so far.
 func blockers(ctx context.Context, conn *sql.Conn) (all []fence.Blocker, err error) {
 	claims, err := openClaims(ctx, conn)
-	if ignore(err, errNoTable) != nil { // before version 3
+	if ignore(err, errNoTable) != nil { // the table is missing before version 3
 		return nil, err
 	}
 	dialect, err := dialectOf(ctx, conn)
@@ -112,7 +113,8 @@ func blockers(ctx context.Context, conn *sql.Conn) (all []fence.Blocker, err err
 // committingSQL tests whether the session in a row of PROCESSLIST is committing.
 const committingSQL = "(STATE LIKE '%semi-sync%' OR STATE LIKE '%commit%' OR TRIM(INFO) LIKE 'COMMIT%') IS TRUE"
 
-// endCommitting replaces the command that ends a blocker, which would do harm; see fence.evict.
+// endCommitting replaces the command that ends a blocker while the blocker is committing, because the command would do
+// harm; see fence.evict.
 const endCommitting = "(do not end it: it is committing, and may be waiting for a replica)"
 
 // longTransactions lists the transactions that hold locks and have outlasted the grace period.
@@ -128,7 +130,7 @@ func longTransactions(ctx context.Context, conn *sql.Conn) (all []fence.Blocker,
 		WHERE t.trx_lock_structs > 0 HAVING age >= ? ORDER BY age DESC, 1`, endCommitting, graceSeconds)
 }
 
-// preparedTransactions lists all of them: the server does not say which hold a mark.
+// preparedTransactions lists every prepared transaction, because the server does not say which of them hold a mark.
 func preparedTransactions(ctx context.Context, conn *sql.Conn) (all []fence.Blocker, err error) {
 	rows, err := conn.QueryContext(ctx, "XA RECOVER")
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 )
 
 // cooperativeName is the table name under which fence.protected and fence.no_evict list a database's cooperative guard.
-// Releases that do not know it take it for a guarded table, and so refuse to drop the marks, or to reset or prune them
-// from another database.
+// Releases that do not know the name take it for a guarded table, and so refuse to drop the marks, or to reset or prune
+// them from another database.
 const cooperativeName = "(cooperative)"
 
 func (t table) isCooperative() bool { return t.name == cooperativeName }

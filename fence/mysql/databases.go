@@ -29,8 +29,8 @@ func scopeOf(database string) string {
 
 func (t table) within(scope string) bool { return scope == "" || t.schema == scope }
 
-// withoutDropped reports and omits the entries that are gone with their database, or from one that is not judged. They
-// say nothing about the guard of the tables that remain.
+// withoutDropped reports and omits the entries whose database is gone, and the tables that are gone from a database
+// other than the inspected one. Those entries say nothing about the guard of the tables that remain.
 func (v *inspection) withoutDropped(entries []guarded) (remaining []guarded, err error) {
 	for _, g := range entries {
 		var dropped bool
@@ -92,8 +92,8 @@ func (v *inspection) sharedNames() error {
 	return nil
 }
 
-// markUsers holds the guarded tables, by whether they are in the connection's database. Both
-// lists are empty for a connection without one, which stands for the whole server.
+// markUsers holds the guarded tables, by whether they are in the connection's database. Both lists are empty for a
+// connection without a database, which stands for the whole server.
 type markUsers struct{ own, others []guarded }
 
 func readMarkUsers(ctx context.Context, q sqlrows.Querier) (u markUsers, err error) {
@@ -122,7 +122,8 @@ func readMarkUsers(ctx context.Context, q sqlrows.Querier) (u markUsers, err err
 	return u, err
 }
 
-// usersOf returns the names of the tables that can use a resource's mark. All use the minimum mark, whose name is "".
+// usersOf returns the names of the tables that can use a resource's mark. All tables use the minimum mark, whose name
+// is "".
 func usersOf(tables []guarded, resource string) (names []string) {
 	for _, g := range tables {
 		if resource == "" || strings.HasPrefix(resource, leadingLiteral(g.resource)) {

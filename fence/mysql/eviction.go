@@ -42,12 +42,12 @@ func evicting(ctx context.Context, conn *sql.Conn, resource string, to lease.Tok
 	}
 }
 
-// evict reports whether it has ended a session.
+// evict ends the sessions that hold resource with a token below to, and reports whether it has ended any.
 func evict(ctx context.Context, conn *sql.Conn, resource string, to lease.Token) (evicted bool, err error) {
 	resources := []string{resource}
 	if resource == "" {
 		if resources, err = claimedResources(ctx, conn); err != nil {
-			return false, ignore(err, errNoTable) // before version 3
+			return false, ignore(err, errNoTable) // the table is missing before version 3
 		}
 	}
 	for _, name := range resources {
@@ -61,8 +61,8 @@ func evict(ctx context.Context, conn *sql.Conn, resource string, to lease.Token)
 	return evicted, nil
 }
 
-// claimedResources returns the resource with the lowest token of each open transaction. Evicting on those
-// finds every session that has a token below a given one.
+// claimedResources returns the resource with the lowest token of each open transaction. Evicting on those resources
+// finds every session that has a token below a given token.
 func claimedResources(ctx context.Context, conn *sql.Conn) (all []string, err error) {
 	open, err := openClaims(ctx, conn)
 	if err != nil {
@@ -82,7 +82,7 @@ func claimedResources(ctx context.Context, conn *sql.Conn) (all []string, err er
 
 // whoBlocks returns the hint for a lock timeout.
 func whoBlocks(ctx context.Context, conn *sql.Conn, resource string) string {
-	all, _ := blockers(ctx, conn) // without them the hint is less precise
+	all, _ := blockers(ctx, conn) // without the blockers, the hint is only less precise
 	var commands []string
 	for _, b := range all {
 		if b.End != endCommitting && (resource == "" || b.Resource == "" || b.Resource == resource) {

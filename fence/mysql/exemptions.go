@@ -19,8 +19,8 @@ type Exemptions fence.Exemptions
 
 func (e Exemptions) describe() []string { return sqlguard.Describe(fence.Exemptions(e), "") }
 
-// guardedColumns returns the listed columns and those of the resource name as a list of quoted names.
-// It is empty if all columns are guarded.
+// guardedColumns returns the listed columns and the columns of the resource name, as a list of quoted names. The list
+// is empty if all columns are guarded.
 func (g guarded) guardedColumns() string {
 	if len(g.Columns) == 0 {
 		return ""
@@ -48,7 +48,8 @@ func (e Exemptions) maintainedBy() string {
 	return fmt.Sprintf("maintain_%x", sum[:16])
 }
 
-// maintainProcedure creates that procedure. It has no effect until fence.exemptions names it.
+// maintainProcedure creates the procedure that maintainedBy names. The procedure has no effect until fence.exemptions
+// names it.
 func (e Exemptions) maintainProcedure() statement {
 	return parseStatement(fmt.Sprintf(`CREATE DEFINER=%s PROCEDURE fence.%s(p_reason TEXT CHARACTER SET utf8mb4)
   MODIFIES SQL DATA SQL SECURITY DEFINER
@@ -81,7 +82,7 @@ func (g guarded) storeExemptions() string {
 		literal(g.name), literal(string(text)), g.maintainedBy(), listed)
 }
 
-// movedColumn returns a listed column that another may have replaced, or "".
+// movedColumn returns a listed column that another column may have replaced, or "".
 func (g guarded) movedColumn(ctx context.Context, conn *sql.Conn) (name string, err error) {
 	if len(g.Columns) == 0 {
 		return "", nil

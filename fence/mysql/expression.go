@@ -31,7 +31,7 @@ func words(text string) map[string]bool {
 }
 
 // sessionDependent matches the functions and operators that depend on time_zone, lc_time_names, default_week_format,
-// default_regex_flags or old_passwords. It includes those that return a TIME, which gets the current date when
+// default_regex_flags or old_passwords. It includes the functions that return a TIME, which gets the current date when
 // converted to DATETIME. Each server refuses only some of them in a stored column.
 var sessionDependent = regexp.MustCompile(`^(PASSWORD|UNIX_TIMESTAMP|FROM_UNIXTIME|DAYNAME|MONTHNAME|WEEK|TIME|` +
 	`MAKETIME|SEC_TO_TIME|TIMEDIFF|ADDTIME|SUBTIME|STR_TO_DATE|REGEXP|RLIKE|REGEXP_(LIKE|INSTR|REPLACE|SUBSTR))$`)

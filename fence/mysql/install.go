@@ -172,7 +172,7 @@ func installable(ctx context.Context, conn *sql.Conn) error {
 	return nil
 }
 
-// install returns the tables that have lost the triggers which g needs.
+// install creates the guard of g. It returns the tables from which it has dropped triggers whose names g needs.
 func (g guarded) install(ctx context.Context, conn *sql.Conn, o InstallOptions) (replaced []table, err error) {
 	writers, err := writersOf(ctx, conn, g.table, o.Writers)
 	if err != nil {

@@ -54,8 +54,8 @@ func (t table) replacedRefusal() []statement {
 	return append([]statement{{sql: why}}, refuseIfWhy...)
 }
 
-// renamedRefusal stops an uninstallation's script that would leave the table guarded under an earlier name. If its own
-// triggers have moved too, tables have exchanged their names, and each needs that script.
+// renamedRefusal stops an uninstallation's script that would leave the table guarded under an earlier name. If the
+// table's own triggers have moved too, tables have exchanged their names, and each table needs that script.
 func (t table) renamedRefusal() []statement {
 	why := "SELECT (SELECT 'fence refused: table was renamed; uninstall it under its earlier name, which highwater fence status lists'" +
 		"\n  FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = " + t.schemaSQL() + " AND EVENT_OBJECT_TABLE = " + literal(t.name) +

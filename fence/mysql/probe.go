@@ -27,7 +27,7 @@ type Prober struct {
 	db       *sql.DB   // opens a new connection for every write
 	conn     *sql.Conn // for setup and cleanup; holds the lock
 	created  bool
-	database string // the user's, if the configuration names one
+	database string // the user's database, if the configuration names one
 }
 
 // core provides the methods that all SQL databases share.
@@ -126,7 +126,7 @@ func (p *Prober) create(ctx context.Context) error {
 	if err := p.lock(ctx); err != nil {
 		return err
 	}
-	if err := p.drop(ctx, conn); err != nil { // left by a check that was killed
+	if err := p.drop(ctx, conn); err != nil { // drop what a killed check has left
 		return err
 	}
 	if err := run(ctx, conn, strings.Split(strings.TrimSuffix(strings.TrimSpace(probeSQL), ";"),
@@ -219,7 +219,7 @@ func (p *Prober) Query(ctx context.Context, statement conform.Statement) (string
 
 // begin implements [sqlprobe.Driver].
 func (p *Prober) begin(ctx context.Context, _ string, tokens []fence.Token) (sqlprobe.Tx, error) {
-	tx, err := p.db.BeginTx(context.WithoutCancel(ctx), nil) // it can outlive the call
+	tx, err := p.db.BeginTx(context.WithoutCancel(ctx), nil) // the transaction can outlive the call
 	if err != nil {
 		return nil, err
 	}
@@ -240,7 +240,7 @@ func (tx probeTx) Commit(context.Context) error {
 // Evicts reports whether eviction is on.
 func (p *Prober) Evicts(ctx context.Context) (bool, error) {
 	off, err := sqlrows.Texts(ctx, p.db, "SELECT 1 FROM fence.no_evict")
-	return err == nil && len(off) == 0, explain(ignore(err, errNoTable)) // before version 3
+	return err == nil && len(off) == 0, explain(ignore(err, errNoTable)) // the table is missing before version 3
 }
 
 // Mark returns the mark of a resource, or the minimum mark if it has none.

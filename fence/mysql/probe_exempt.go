@@ -54,7 +54,7 @@ func (p *Prober) ExemptTable(ctx context.Context) (*conform.ExemptTable, error) 
 	}), nil
 }
 
-// dropExempt unguards that table and removes the check's entries from the maintenance log.
+// dropExempt unguards the table exempt, and removes the check's entries from the maintenance log.
 func dropExempt(ctx context.Context, conn *sql.Conn) error {
 	ids, err := sqlrows.Texts(ctx, conn, "SELECT id FROM fence.maintenance_log WHERE table_schema = ? AND reason = ?",
 		exempt.schema, conform.ProbeResource)

@@ -59,7 +59,7 @@ func updateInScript(ctx context.Context, tx sqlprobe.Tx, resource, value string)
 	return 1, err
 }
 
-// loadPath returns a path that loads a file of one row, whose number is that of the last row plus step.
+// loadPath returns a path that loads a file of one row, whose number is the last row's number plus step.
 func loadPath(name, mode string, step int64) sqlprobe.Path {
 	write := func(ctx context.Context, tx sqlprobe.Tx, resource, value string) (int64, error) {
 		var n int64

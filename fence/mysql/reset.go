@@ -28,9 +28,9 @@ func Above(ctx context.Context, db *sql.DB, limit lease.Token) (all []fence.Name
 	return slices.DeleteFunc(all, func(m fence.NamedMark) bool { return users.onlyOthers(m.Resource) }), explain(err)
 }
 
-// Reset lowers marks in one transaction, records that, and returns those that it lowered. It needs UPDATE and
-// INSERT on the database fence. It evicts nobody, and returns fence.ErrBusy if a transaction holds one of the marks
-// for longer than DefaultLockTimeout.
+// Reset lowers marks in one transaction, records the reset, and returns the marks that it lowered. It needs UPDATE and
+// INSERT on the database fence. It evicts nobody, and returns fence.ErrBusy if a transaction holds one of the marks for
+// longer than DefaultLockTimeout.
 //
 // Marks belong to the server. If db has a default database, Reset refuses to lower a mark that a table of another
 // database can use.
@@ -87,5 +87,5 @@ func recentResets(ctx context.Context, q sqlrows.Querier) (all []fence.ResetReco
 		return []any{(*sqlrows.UnixMicro)(&r.At), &r.By, &r.Authority, &r.To, &r.Marks, &r.Highest}
 	}, `SELECT CAST(UNIX_TIMESTAMP(at) * 1000000 AS SIGNED), role, authority, token, marks,
 		highest FROM fence.resets ORDER BY id DESC LIMIT 20`)
-	return all, ignore(err, errNoTable) // before version 3
+	return all, ignore(err, errNoTable) // the table is missing before version 3
 }

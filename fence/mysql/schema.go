@@ -54,14 +54,14 @@ func (o object) drop() string {
 type statement struct {
 	sql     string
 	creates *object
-	// standIn creates a trigger that guards the table while this one is recreated.
+	// standIn creates a trigger that guards the table while this statement's trigger is recreated.
 	standIn *statement
 	// option is the option that the statement validates, and requirement describes its valid values.
 	option, requirement string
 }
 
-// all returns the statement, preceded by one that drops its object. Wherever the sequence is interrupted, a guarded
-// table has a full set of triggers.
+// all returns the statement, preceded by a statement that drops its object. Wherever the sequence is interrupted, a
+// guarded table has a full set of triggers.
 func (s statement) all() []string {
 	switch {
 	case s.creates == nil:
@@ -178,7 +178,7 @@ func objects(ctx context.Context, q sqlrows.Querier, schema string) ([]object, e
 			var other any
 			err := q.QueryRowContext(ctx, "SHOW CREATE TRIGGER "+table{schema: schema}.qualify(r.name)).
 				Scan(&other, &other, &r.body, &other, &other, &other, &other)
-			if ignore(err, errNoTrigger) != nil { // it may have been dropped meanwhile
+			if ignore(err, errNoTrigger) != nil { // the trigger may have been dropped meanwhile
 				return nil, err
 			}
 			_, r.body, _ = strings.Cut(r.body, "FOR EACH ROW")

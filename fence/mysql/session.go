@@ -58,7 +58,7 @@ func change(ctx context.Context, db *sql.DB, lockTimeout time.Duration, do func(
 
 // transact runs do in a transaction, up to 10 times if it deadlocks with writers that claim several resources.
 //
-// READ COMMITTED would skip uncommitted marks. One of a prepared transaction could then commit below a new minimum.
+// READ COMMITTED would skip uncommitted marks. A prepared transaction's mark could then commit below a new minimum.
 func transact(ctx context.Context, conn *sql.Conn, do func(*sql.Tx) error) error {
 	for n := 1; ; n++ {
 		tx, err := conn.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelRepeatableRead})

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// expected returns the shared objects of an intact guard of the given version. They are known only by their checksums,
-// so each is taken from have if it matches. Otherwise it has no body.
+// expected returns the shared objects of an intact guard of the given version. The objects are known only by their
+// checksums, so each is taken from have if it matches. Otherwise it has no body.
 func (d dialect) expected(installed int, lockTimeout time.Duration, have []object) (want []object) {
 	recorded, found := d.recordedChecksums(installed), checksums(have, lockTimeout)
 	for _, key := range slices.Sorted(maps.Keys(recorded)) {
@@ -57,7 +57,7 @@ func (d dialect) recordedChecksums(version int) map[string]string {
 	return sums
 }
 
-// firstWatchChecksums returns those of the check for lost triggers that v0.17.0 installs, by their keys.
+// firstWatchChecksums returns the checksums of the check for lost triggers that v0.17.0 installs, by their keys.
 func (d dialect) firstWatchChecksums() map[string]string {
 	return firstWatch[d("/*M!MariaDB*//*!80000MySQL*/")]
 }

@@ -30,9 +30,9 @@ const trustParameter = "fence.trust"
 // readCommitted overrides the database's default isolation level, so that transactions need no retries.
 var readCommitted = pgx.TxOptions{IsoLevel: pgx.ReadCommitted}
 
-// Connect opens a connection for the functions of this package. Unlike one from [pgx.ConnectConfig], it works
-// through a pooler in transaction mode: it uses no named prepared statements, and keeps the fence.trust parameter
-// on the client.
+// Connect opens a connection for the functions of this package. Unlike a connection from [pgx.ConnectConfig], it works
+// through a pooler in transaction mode: it uses no named prepared statements, and keeps the fence.trust parameter on
+// the client.
 func Connect(ctx context.Context, config *pgx.ConnConfig) (*pgx.Conn, error) {
 	config = config.Copy()
 	trusted := config.RuntimeParams[trustParameter]

@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/fence/internal/sqlguard"
 )
 
-// isCooperativeSQL needs no privilege; see cooperative.sql.
+// isCooperativeSQL tests for a cooperative guard. It needs no privilege; see cooperative.sql.
 const isCooperativeSQL = `select exists (select from pg_views where schemaname = 'fence' and viewname = 'cooperative')`
 
 // notWritersSQL lists the login roles that can write to a table, but cannot present tokens.

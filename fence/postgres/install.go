@@ -38,7 +38,7 @@ func Install(ctx context.Context, conn *pgx.Conn, options InstallOptions) (Inspe
 	if err := before.Apply((*fence.TableOptions)(&options)); err != nil {
 		return Inspection{}, before.Explain(keep, err)
 	}
-	options.Keep = 0 // so the script refuses nothing
+	options.Keep = 0 // the kept options are applied, so the script must refuse nothing
 	lost, err := runInstaller(ctx, conn, "SET LOCAL fence.upgrades_alone = on;\n"+options.installSQL())
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Code == "TF000" { // see upgrade_locks.sql
 		lost, err = upgradeThenInstall(ctx, conn, options)

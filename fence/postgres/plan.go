@@ -48,14 +48,14 @@ func Plan(options InstallOptions) (string, error) {
 	return sql + "\n" + begin + options.recheckSQL() + "COMMIT;\n", nil
 }
 
-// These start a script that has its own transaction.
+// These statements start a script that has its own transaction.
 const (
 	setEncoding = "SET client_encoding = 'UTF8';\n"
 	begin       = "BEGIN ISOLATION LEVEL READ COMMITTED;\n"
 )
 
 // oneStatement keeps Atlas from splitting the script, because the delimiter never occurs. Atlas replays migrations on
-// its dev database without a transaction, but the statements of one query share an implicit one.
+// its dev database without a transaction, but the statements of one query share an implicit transaction.
 const oneStatement = "-- atlas:delimiter -- end of the Highwater guard\n\n"
 
 // requireTransaction fails if the preceding statements' local settings are gone, as they are under autocommit.
@@ -74,7 +74,7 @@ func (o InstallOptions) installSQL() string {
 	if o.Cooperative {
 		return o.withSchema(o.tableSQL(), o.cooperativeSQL())
 	}
-	path := copySetting("search_path", "fence.saved_search_path") // it resolves the table's name
+	path := copySetting("search_path", "fence.saved_search_path") // the caller's search path resolves the table's name
 	return o.withSchema(o.tableSQL(), path+o.protectSQL()+";\n"+o.writersSQL())
 }
 
@@ -123,7 +123,7 @@ func keepingSettings(script string) string {
 }
 
 // recheckSQL runs after the installation has committed. New event triggers do not see a command that was already
-// waiting for the table, such as DISABLE TRIGGER, so this waits for it and repairs the guard.
+// waiting for the table, such as DISABLE TRIGGER, so this SQL waits for that command and repairs the guard.
 func (o InstallOptions) recheckSQL() string {
 	return fmt.Sprintf("SET LOCAL %s%s\n WHERE fence._needs_repair(%s::pg_catalog.regclass);\n",
 		lockTimeout(o.LockTimeout), o.protectSQL(), literal(o.Table)) + setTable(o.tableSQL()) + o.writersSQL() + ";\n"
@@ -155,7 +155,7 @@ func copySetting(to, from string) string {
 	return fmt.Sprintf("SELECT pg_catalog.set_config('%s', pg_catalog.current_setting('%s'), true);\n", to, from)
 }
 
-// lockTimeout completes a SET statement.
+// lockTimeout returns the assignment of lock_timeout that completes a SET statement.
 func lockTimeout(d time.Duration) string {
 	return fmt.Sprintf("lock_timeout = '%dms';\n", d.Milliseconds())
 }

@@ -24,7 +24,7 @@ type Prober struct {
 	config *pgx.ConnConfig
 	conn   *pgx.Conn
 	locker *pgx.Conn // holds the lock that excludes other checks
-	server int       // the version, as 150018
+	server int       // the server's version, such as 150018
 	made   bool
 }
 
@@ -109,7 +109,7 @@ func (p *Prober) create(ctx context.Context) error {
 		return err
 	}
 	defer tx.Rollback(context.WithoutCancel(ctx))
-	if err := p.drop(ctx, tx); err != nil { // left by a check that was killed
+	if err := p.drop(ctx, tx); err != nil { // drop what a killed check has left
 		return err
 	}
 	var publication string
@@ -158,7 +158,7 @@ func (p *Prober) About(ctx context.Context) (a conform.About, err error) {
 		a.Access, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (x conform.Access, err error) {
 			return x, row.Scan(&x.Who, &x.What, &x.May)
 		})
-		if err != nil || p.server < 150000 { // before, only superusers could set it
+		if err != nil || p.server < 150000 { // before version 15, only superusers could set session_replication_role
 			return err
 		}
 		if rows, err = tx.Query(ctx, `select rolname::text from pg_roles
@@ -195,7 +195,7 @@ func (p *Prober) begin(ctx context.Context, purpose string, tokens []fence.Token
 	return tx, err
 }
 
-// probeTx is a connection with an open transaction. It is closed when that ends.
+// probeTx is a connection with an open transaction. The connection is closed when the transaction ends.
 type probeTx struct{ *pgx.Conn }
 
 func (tx probeTx) Run(ctx context.Context, s conform.Statement) (int64, error) {

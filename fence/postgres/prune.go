@@ -102,7 +102,7 @@ func (tx pruneTx) RaiseFloor(ctx context.Context, from, to lease.Token, keep []s
 	if err != nil {
 		return err
 	}
-	// This waits for open first claims, and keeps new ones out.
+	// This lock waits for open first claims, and keeps new first claims out.
 	if _, err := tx.Exec(ctx, "lock table fence.settings in exclusive mode"); err != nil {
 		return err
 	}
@@ -120,8 +120,8 @@ func (tx pruneTx) RaiseFloor(ctx context.Context, from, to lease.Token, keep []s
 	return err
 }
 
-// representable returns the names that the database's encoding can represent. The others need no mark, because nobody
-// can claim them in this database. The same goes for a name that the encoding makes too long.
+// representable returns the names that the database's encoding can represent. The other names need no mark, because
+// nobody can claim them in this database. The same goes for a name that the encoding makes too long.
 func (tx pruneTx) representable(ctx context.Context, names []string) (kept []string, err error) {
 	if len(names) == 0 {
 		return nil, nil

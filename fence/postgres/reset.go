@@ -22,9 +22,9 @@ func Above(ctx context.Context, conn *pgx.Conn, limit lease.Token) (marks []fenc
 	return marks, err
 }
 
-// Reset lowers the marks that still have the listed tokens, records that it did, and returns them. It requires
-// membership in the role that owns the guard. It evicts nobody: if a transaction keeps one of the marks locked for
-// [DefaultLockTimeout], the error is [fence.ErrBusy] and nothing has changed.
+// Reset lowers the marks that still have the listed tokens, records the reset, and returns the lowered marks. It
+// requires membership in the role that owns the guard. It evicts nobody: if a transaction keeps one of the marks locked
+// for [DefaultLockTimeout], the error is [fence.ErrBusy] and nothing has changed.
 func Reset(ctx context.Context, conn *pgx.Conn, r fence.Reset) (lowered []fence.NamedMark, err error) {
 	if err := r.Check(); err != nil {
 		return nil, err

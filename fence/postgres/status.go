@@ -30,10 +30,10 @@ type State struct {
 	Highest     lease.Token   `json:"highest"` // see Floor
 	Least       lease.Token   `json:"least"`   // the lowest token accepted for a resource without a mark
 	Reported    []Reported    `json:"reported"`
-	Maintenance []Maintenance `json:"maintenance"` // the latest 20, newest first
+	Maintenance []Maintenance `json:"maintenance"` // the latest 20 entries, newest first
 
 	// Evict is false if an installation has [InstallOptions.NoEvict], or if the guard predates eviction, or was upgraded
-	// from one that does and not installed with [InstallOptions.Evict] since.
+	// from such a guard and has not been installed with [InstallOptions.Evict] since.
 	Evict     bool                `json:"evict"`
 	Evictions int64               `json:"evictions"`          // the number of sessions ended
 	Blockers  []fence.Blocker     `json:"blockers,omitempty"` // the oldest 20
@@ -54,7 +54,7 @@ func Status(ctx context.Context, conn *pgx.Conn) (s State, err error) {
 		if err != nil {
 			return err
 		}
-		if s.Highest == 0 { // DROP SCHEMA leaves nothing by which to tell a reinstalled guard from a new one
+		if s.Highest == 0 { // after DROP SCHEMA, nothing distinguishes a reinstalled guard from a new guard
 			s.Findings = append(s.Findings, fence.Finding{Effect: fence.Note, Subject: "guard",
 				Text: "has no marks; if this database has had any, run highwater fence raise TARGET --from-authority"})
 		}

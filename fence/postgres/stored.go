@@ -12,16 +12,16 @@ import (
 	"github.com/highwater/highwater/fence/internal/sqlguard"
 )
 
-// These read the options of every version of the guard, and of one that has lost some of its objects.
+// These queries read the options of every version of the guard, and of a guard that has lost some of its objects.
 var (
 	lockTimeoutSQL = `
 		select substring(c from '^lock_timeout=(.*)')::interval as timeout from pg_proc f, unnest(f.proconfig) c
 		 where f.pronamespace = to_regnamespace('fence') and f.proname = 'enter' and c ~ '^lock_timeout='`
 
-	// entrySQL takes an expression for the table's OID. A table that has replaced another has that one's entry's name.
-	// Default writers are returned as null, so that they continue to follow the grants. Earlier releases and calls of
-	// fence.protect do not record whether writers were named; see writersSQL. Their list counts as the default if it has
-	// the table's owner and only roles with a grant.
+	// entrySQL takes an expression for the table's OID. A table that has replaced another table is found by the name in
+	// the replaced table's entry. Default writers are returned as null, so that they continue to follow the grants.
+	// Earlier releases and calls of fence.protect do not record whether writers were named; see writersSQL. Their list
+	// counts as the default if it has the table's owner and only roles with a grant.
 	entrySQL = `
 		select p.resource, p.mode, x.guarded_columns, x.allow_insert is true as allow_insert,
 		       nullif(x.maintainers, '{}') as maintainers, x.evict is false as no_evict,
@@ -40,14 +40,14 @@ var (
 		 order by p.rel = c.oid desc limit 1`
 )
 
-// The first index of a table's array of writers says where they came from. No function of the guard depends on it, and
-// fence.protect resets it to 1, so the record cannot outlive its list.
+// The first index of a table's array of writers records whether they were named or are the default. No function of the
+// guard depends on the index, and fence.protect resets it to 1, so the record cannot outlive its list.
 const (
 	namedWriters   = "0"
 	defaultWriters = "2"
 )
 
-// writersSQL records that after fence.protect.
+// writersSQL records, after fence.protect, whether the table's writers were named or are the default.
 func (o InstallOptions) writersSQL() string {
 	first := defaultWriters
 	if len(o.Writers) > 0 {

@@ -33,7 +33,8 @@ func findTable(table string) string {
 		"  pg_catalog.set_config('fence.schemas', pg_catalog.current_schemas(false)::pg_catalog.text, true);\n"
 }
 
-// installedName is the qualified name of that table. If none has the name, it is looked up among the guarded ones.
+// installedName is the qualified name of the table that findTable has recorded. If no table has the name, it is looked
+// up among the guarded tables' names.
 const installedName = `coalesce(fence._name(` + tableOID + `), (
   SELECT p.relname FROM fence.protected p, unnest(current_setting('fence.schemas')::text[] || '{""}') WITH ORDINALITY s (name, n),
          LATERAL (SELECT s.name || parse_ident(current_setting('fence.name'))) given (parts)
@@ -48,7 +49,7 @@ func unprotectSQL(dropMarks bool) string {
 	return statement
 }
 
-// PlanUninstall returns the SQL that removes a guard, as UTF-8. Run it like that of [Plan].
+// PlanUninstall returns the SQL that removes a guard, as UTF-8. Run it like the SQL of [Plan].
 func PlanUninstall(o fence.UninstallScript) (string, error) {
 	if err := sqlguard.CheckUninstall(o); err != nil {
 		return "", err
@@ -112,7 +113,7 @@ func checkUninstall(ctx context.Context, conn *pgx.Conn) (cooperative bool, err 
 	return cooperative, err
 }
 
-// uninstall runs a statement about a table without the event triggers. Either may be empty.
+// uninstall runs a statement about a table without the event triggers. table and statement may each be empty.
 func uninstall(ctx context.Context, conn *pgx.Conn, table, statement string, dropMarks bool) error {
 	var find string
 	if table != "" {

@@ -29,7 +29,7 @@ type deployment struct {
 type node struct {
 	*goredis.Client
 	info    info
-	library *library // nil if there is none
+	library *library // nil if the node has no library of the guard
 }
 
 func (n node) guarded() bool { return n.library != nil && !n.library.off }
@@ -106,8 +106,9 @@ func (d *deployment) add(ctx context.Context, rdb *goredis.Client) (err error) {
 // slots is the number of hash slots in a cluster.
 const slots = 16384
 
-// primaries returns sorted addresses. It includes primaries without slots, which may be given some later.
-// It fails unless they serve every slot: a shard whose primary has failed can be listed without its slots.
+// primaries returns the sorted addresses of a cluster's primaries. It includes primaries without slots, which may be
+// given some later. It fails unless the primaries serve every slot: a shard whose primary has failed can be listed
+// without its slots.
 func primaries(shards []goredis.ClusterShard, seed *goredis.Options) (addrs []string, err error) {
 	seedHost, _, _ := net.SplitHostPort(seed.Addr)
 	var served [slots]bool
@@ -122,7 +123,7 @@ func primaries(shards []goredis.ClusterShard, seed *goredis.Options) (addrs []st
 				port = cmp.Or(n.TLSPort, n.Port)
 			}
 			host := cmp.Or(n.Endpoint, seedHost)
-			if host == "?" { // it announces no host name
+			if host == "?" { // the node announces no host name
 				host = n.IP
 			}
 			addrs = append(addrs, net.JoinHostPort(host, strconv.FormatInt(port, 10)))
@@ -170,7 +171,7 @@ func (d *deployment) close() {
 	}
 }
 
-// each stops at the first error, and names the node in it.
+// each calls do for every node. It stops at the first error, and names the node in the error.
 func (d *deployment) each(do func(node) error) error {
 	for _, n := range d.nodes {
 		if err := do(n); err != nil && d.clustered {
@@ -196,7 +197,8 @@ func (d *deployment) change(do func(node) error) error {
 	})
 }
 
-// clusterClient refuses the further databases that a cluster can have from Valkey 9, because it would use database 0.
+// clusterClient returns a client for the seed's cluster. It refuses the further databases that a cluster can have from
+// Valkey 9, because the client would use database 0.
 func clusterClient(seed *goredis.Client) (*goredis.ClusterClient, error) {
 	if db := seed.Options().DB; db > 0 {
 		return nil, hint.With(fmt.Errorf("the database must be 0 in a cluster, not %d", db),

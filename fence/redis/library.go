@@ -32,7 +32,7 @@ var ErrNotInstalled = hint.With(errors.New("the server has no guard"), "run high
 const libraryPrefix = "fence_"
 
 // library is the guard's function library on a server. Its name contains the minimum mark. Since two libraries cannot
-// define the same function, deleting one by name and loading another is a compare-and-swap on that mark.
+// define the same function, deleting a library by name and loading another is a compare-and-swap on the minimum mark.
 type library struct {
 	name  string
 	least lease.Token
@@ -50,7 +50,7 @@ func code(least lease.Token) string {
 // shortcoming returns what a library of an earlier release lacks, or "" for any other code.
 func (l *library) shortcoming() string {
 	least, name := "local least = '"+l.least.String()+"'", "name="+l.name
-	if !strings.Contains(l.code, least) { // it enforces another minimum mark than its name says
+	if !strings.Contains(l.code, least) { // the code enforces a different minimum mark from the one in its name
 		return ""
 	}
 	source := strings.NewReplacer(name, "name=fence_0", least, "local least = '0'").Replace(l.code)

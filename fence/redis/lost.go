@@ -11,9 +11,9 @@ import (
 	"github.com/highwater/highwater/fence/internal/lost"
 )
 
-// Redis flushes keys and functions separately, so the guard leaves a witness among each. The key without the guard's
-// library shows that the minimum mark was lost; the witness library without the key shows that the marks were. The
-// check is skipped for a user whose ACL denies the key.
+// Redis flushes keys and functions separately, so the guard leaves two witnesses: the key intactKey, and a witness
+// library. The key without the guard's library shows that the minimum mark was lost; the witness library without the
+// key shows that the marks were lost. The check is skipped for a user whose ACL denies the key.
 const intactKey = "fence:intact"
 
 // witnessLibrary is the name of the witness library of the client's database.
@@ -55,7 +55,7 @@ func (d *deployment) missing(ctx context.Context) error {
 }
 
 // witnessed calls install and leaves the witnesses. After a loss the key stays absent until Raise sets it. A loss is
-// noted before install and a new guard after it, so that a failure neither hides a loss nor invents one.
+// noted before install, and a new guard after install, so that a failure neither hides a loss nor invents one.
 func (d *deployment) witnessed(ctx context.Context, install func() error) error {
 	code := fmt.Sprintf("#!lua name=%s\nredis.register_function('%[1]s', function() return 1 end)\n",
 		witnessLibrary(d.seed))
@@ -88,7 +88,7 @@ func (d *deployment) markIntact(ctx context.Context) error {
 	return d.keys.Set(ctx, intactKey, 1, 0).Err()
 }
 
-// removeWitnesses also removes the record of resets.
+// removeWitnesses removes the witnesses, and the record of resets.
 func (d *deployment) removeWitnesses(ctx context.Context) error {
 	err := d.each(func(n node) error { return ignoreErrorReply(n.FunctionDelete(ctx, witnessLibrary(d.seed)).Err()) })
 	for _, key := range []string{intactKey, resetsKey} {

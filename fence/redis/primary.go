@@ -28,7 +28,8 @@ func (i info) notPrimary() error {
 	return nil
 }
 
-// requirePrimary precedes a change. If INFO fails, the change reports its own error.
+// requirePrimary fails for a Sentinel or a standalone replica. It precedes a change. If INFO fails, the change reports
+// its own error.
 func requirePrimary(ctx context.Context, rdb *goredis.Client) error {
 	i, _ := readInfo(ctx, rdb)
 	return i.notPrimary()

@@ -18,7 +18,7 @@ import (
 
 // Prober is the conform.Target for Redis. It writes to one scratch key for each resource, which Close removes.
 type Prober struct {
-	node    *goredis.Client // as passed to Probe
+	node    *goredis.Client // the client that was passed to Probe
 	rdb     goredis.UniversalClient
 	done    func() error
 	written sync.Map // the names of resources, as keys

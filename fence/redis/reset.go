@@ -39,8 +39,8 @@ func Above(ctx context.Context, rdb *goredis.Client, limit lease.Token) (all []f
 	return all, err
 }
 
-// Reset records a reset and lowers its marks. It returns those that it lowered, even with an error. The minimum mark
-// applies to all databases of a server.
+// Reset records a reset and lowers its marks. It returns the marks that it lowered, even with an error. The minimum
+// mark applies to all databases of a server.
 func Reset(ctx context.Context, rdb *goredis.Client, r fence.Reset) (lowered []fence.NamedMark, err error) {
 	if err := requirePrimary(ctx, rdb); err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func lower(ctx context.Context, keys goredis.UniversalClient, m fence.NamedMark,
 	return false, fmt.Errorf("%w: the mark %s keeps changing", fence.ErrBusy, key)
 }
 
-// recentResets returns none if the user may not read them.
+// recentResets returns the latest resets, newest first, or none if the user may not read them.
 func recentResets(ctx context.Context, keys goredis.UniversalClient) (all []fence.ResetRecord, err error) {
 	texts, err := keys.LRange(ctx, resetsKey, 0, resets.Shown-1).Result()
 	if err != nil && !isErrorReply(err) {

@@ -19,7 +19,7 @@ type Inspection struct {
 	Server   string          `json:"server"`
 	Level    fence.Level     `json:"level"`
 	Findings []fence.Finding `json:"findings"`
-	Marks    int64           `json:"marks"`   // in the client's database
+	Marks    int64           `json:"marks"`   // the number of marks in the client's database
 	Highest  lease.Token     `json:"highest"` // see Floor
 	Least    lease.Token     `json:"least"`   // the minimum mark
 	// Resets holds the latest 20 resets of the client's database, newest first.

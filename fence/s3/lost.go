@@ -14,13 +14,13 @@ var errFound = errors.New("found")
 func (s *Store) used(ctx context.Context) bool {
 	return s.list(ctx, markPrefix, func(key string) error {
 		if p, err := s.readPointer(ctx, key); err != nil || p.Nonce == "" {
-			return nil // not the guard's
+			return nil // the object is not the guard's
 		}
 		return errFound
 	}) == errFound
 }
 
-// lostMarks reports whether marks were lost since all were last raised. A writer creates the pointer before the
+// lostMarks reports whether marks were lost since all marks were last raised. A writer creates the pointer before the
 // content, and the content's key holds its token. marked holds the key names of pointers that are known to exist.
 func (s *Store) lostMarks(ctx context.Context, guard pointer, marked map[string]bool) (bool, error) {
 	if guard.Lost {
@@ -33,7 +33,7 @@ func (s *Store) lostMarks(ctx context.Context, guard pointer, marked map[string]
 		if marked[name] || len(digits) != 15 || err != nil || int64(token) <= guard.Number {
 			return nil
 		}
-		if p, err := s.readPointer(ctx, markPrefix+name); err != nil || p.etag != "" { // created meanwhile
+		if p, err := s.readPointer(ctx, markPrefix+name); err != nil || p.etag != "" { // the pointer was created meanwhile
 			return err
 		}
 		return errFound

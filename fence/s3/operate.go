@@ -157,15 +157,15 @@ func (s *Store) list(ctx context.Context, folder string, yield func(key string) 
 func (s *Store) pointers(ctx context.Context, yield func(pointer) error) error {
 	return s.list(ctx, markPrefix, func(key string) error {
 		p, err := s.readPointer(ctx, key)
-		if err != nil || p.etag == "" { // removed meanwhile
+		if err != nil || p.etag == "" { // the pointer was removed meanwhile
 			return err
 		}
 		return yield(p)
 	})
 }
 
-// Raise raises a resource's mark, or all marks and the minimum mark if resource is empty. It never lowers one, and
-// returns how many it raised. A raised mark has no holder until its token is presented.
+// Raise raises a resource's mark, or all marks and the minimum mark if resource is empty. It never lowers a mark, and
+// returns how many marks it raised. A raised mark has no holder until its token is presented.
 func (s *Store) Raise(ctx context.Context, resource string, to lease.Token) (int64, error) {
 	if err := lease.CheckToken("to", to); err != nil {
 		return 0, err

@@ -48,7 +48,7 @@ func (s *Store) putTwice(ctx context.Context, key, etag string) (a, b error) {
 	paused, resume := make(chan struct{}, 2), make(chan struct{})
 	put := func() error {
 		arrive := sync.OnceFunc(func() { paused <- struct{}{} })
-		defer arrive() // if it fails earlier
+		defer arrive() // in case the PUT fails before the pause
 		// The content must be new, because an ETag can be its checksum.
 		half := strings.Repeat(rand.Text()[:16], overlapHalf/16)
 		body := io.MultiReader(strings.NewReader(half), pause(func() { arrive(); <-resume }), strings.NewReader(half))

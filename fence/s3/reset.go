@@ -39,7 +39,7 @@ func (s *Store) Above(ctx context.Context, limit lease.Token) (all []fence.Named
 	return all, err
 }
 
-// Reset records a reset and lowers its marks, keeping their content. It returns those that it lowered, even with an
+// Reset records a reset and lowers its marks, keeping their content. It returns the marks that it lowered, even with an
 // error.
 func (s *Store) Reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, error) {
 	if _, err := s.installed(ctx); err != nil {

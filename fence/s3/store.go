@@ -54,13 +54,13 @@ type pointer struct {
 	// Data is the key of the content, relative to the prefix. It is empty if there is no content.
 	Data  string `json:"data,omitempty"`
 	Nonce string `json:"nonce"`
-	// Lost is set in the guard's object if that had to be recreated, until all marks are raised.
+	// Lost is set in the guard's object if the object had to be recreated, until all marks are raised.
 	Lost bool `json:"lost,omitempty"`
 	// Announced is set in the guard's object. It has the tokens that are waiting to replace a pointer, by resource.
 	Announced map[string]int64 `json:"announced,omitempty"`
 
-	etag    string // of the object that it was read from; empty if there was none
-	changed bool   // Data differs from that object's
+	etag    string // the ETag of the object that the pointer was read from; empty if there was none
+	changed bool   // Data differs from the stored object's
 }
 
 // Write replaces a resource's content. It is [Store.Update] without reading the old content.
@@ -151,8 +151,8 @@ func (s *Store) change(ctx context.Context, resource string, edit func(*pointer)
 	return writer.WithToken(ctx, resource, func(t fence.Token) error { return s.swap(ctx, t, edit) })
 }
 
-// swap compares a token with the mark, applies change to a copy of the pointer, and stores that unless the pointer has
-// changed meanwhile. If it has, swap starts over.
+// swap compares a token with the mark, applies change to a copy of the pointer, and stores the copy unless the pointer
+// has changed meanwhile. If it has, swap starts over.
 func (s *Store) swap(ctx context.Context, t fence.Token, change func(*pointer) error) error {
 	if err := writer.Check(t); err != nil {
 		return err

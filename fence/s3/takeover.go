@@ -14,8 +14,8 @@ import (
 // maxAnnounced keeps the guard's object below maxPointer, even with the longest names.
 const maxAnnounced = 16
 
-// announce rejects tokens below the given one until the resource's pointer has it. If it fails, the caller only has to
-// keep racing.
+// announce makes the guard reject tokens below token until the resource's pointer has it. If announce fails, the caller
+// only has to keep racing.
 func (s *Store) announce(ctx context.Context, resource string, token int64) {
 	_, _ = s.modify(ctx, guardKey, func(guard *pointer) bool {
 		if guard.etag == "" || guard.Announced[resource] >= token {
@@ -36,8 +36,8 @@ func (s *Store) announce(ctx context.Context, resource string, token int64) {
 	})
 }
 
-// withdraw removes a resource's announcement once its pointer has at least that token. If it fails, the next write
-// tries again.
+// withdraw removes a resource's announcement once its pointer has at least the announced token. If withdraw fails, the
+// next write tries again.
 func (s *Store) withdraw(ctx context.Context, resource string, reached int64) {
 	_, _ = s.modify(ctx, guardKey, func(guard *pointer) bool {
 		token, ok := guard.Announced[resource]

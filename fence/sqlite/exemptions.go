@@ -29,7 +29,7 @@ func (e Exemptions) describe() []string {
 	return sqlguard.Describe(fence.Exemptions(e), " (requires PRAGMA recursive_triggers = ON)")
 }
 
-// weakness says how an exempt operation can have the effect of a guarded one, or is empty if it cannot.
+// weakness says how an exempt operation can have the effect of a guarded operation, or is empty if it cannot.
 func (e Exemptions) weakness() string {
 	switch {
 	case sqlguard.Replaceable(fence.Exemptions(e)):
@@ -80,8 +80,8 @@ func loadExemptions(ctx context.Context, q sqlrows.Querier, table string) (e Exe
 	return e, err
 }
 
-// unusableColumns returns a query for the columns that an update trigger would compare but cannot: those
-// that are missing, and generated ones, whose new value is unreliable before the update.
+// unusableColumns returns a query for the columns that an update trigger would compare but cannot: missing columns, and
+// generated columns, whose new value is unreliable before the update.
 func (g guarded) unusableColumns() string {
 	columns := append(bind(g.resource, "NEW").columns, g.Columns...)
 	return fmt.Sprintf(`SELECT column1 FROM (VALUES (%s))

@@ -25,10 +25,10 @@ func sameSQL(a, b string) bool {
 
 var (
 	identifier = regexp.MustCompile(`^(?:[A-Za-z_[:^ascii:]][^']*|(?s:["\[` + "`].+))$")
-	// prefixes are the keywords that can stand where an operand is expected, and do not complete one.
+	// prefixes are the keywords that can stand where an operand is expected, and do not complete an operand.
 	prefixes  = []string{"not", "case", "when", "distinct", "from"}
 	constants = []string{"null", "true", "false"}
-	// suffixes are the keywords that can follow an operand without introducing another.
+	// suffixes are the keywords that can follow an operand without introducing another operand.
 	suffixes    = []string{"not", "null", "isnull", "notnull", "end"}
 	comparisons = []string{"=", "<", ">", "is", "in", "between", "case"}
 )
@@ -36,8 +36,8 @@ var (
 // binding is a resource expression rewritten for a trigger.
 type binding struct {
 	sql      string
-	columns  []string // the columns that it reads, unquoted
-	compares bool     // whether it contains a comparison
+	columns  []string // the columns that the expression reads, unquoted
+	compares bool     // whether the expression contains a comparison
 }
 
 // bind qualifies the columns of a valid expression with row, which is OLD or NEW.

@@ -37,7 +37,7 @@ type InstallOptions struct {
 	// Cooperative installs only the marks and the means to present a token, and touches no table. A stale token is
 	// rejected, but a write without a token is not checked. It excludes all other options except NoTransaction.
 	Cooperative bool
-	// Keep names the options that stay as they are. The command line keeps all that it is not given.
+	// Keep names the options that stay as they are. The command line keeps every option that it is not given.
 	Keep fence.Keep
 }
 
@@ -49,7 +49,7 @@ func (o *InstallOptions) guarded() guarded {
 	return g
 }
 
-// apply validates the options, and takes those of Keep from an earlier installation.
+// apply validates the options, and takes the options in Keep from an earlier installation.
 func (o *InstallOptions) apply(earlier sqlguard.Stored) error {
 	g := o.guarded()
 	shared := fence.TableOptions{
@@ -147,7 +147,7 @@ func inTransaction(script string, wanted bool) string {
 
 // requirements returns SQL that fails if the table cannot be guarded.
 func (g guarded) requirements() string {
-	script := refuseIfAny("no column "+rowid, // it would hide the real rowid
+	script := refuseIfAny("no column "+rowid, // such a column would hide the real rowid
 		"SELECT 1 FROM pragma_table_xinfo("+literal(g.name)+") WHERE name = '"+rowid+"' COLLATE NOCASE") +
 		"SELECT " + rowid + " FROM " + quote(g.name) + " LIMIT 0;\n"
 	if len(g.Columns) > 0 {

@@ -57,7 +57,7 @@ func (p *Prober) create(ctx context.Context) error {
 		return nil
 	}
 	err := write(ctx, p.db, func(tx *sql.Tx) error {
-		if err := drop(ctx, tx); err != nil { // left by a check that was killed
+		if err := drop(ctx, tx); err != nil { // drop what a killed check has left
 			return err
 		}
 		registered, err := sqlrows.Texts(ctx, tx, "SELECT name FROM fence_protected")
@@ -177,10 +177,10 @@ func (p *Prober) begin(ctx context.Context, purpose string, tokens []fence.Token
 
 type probeTx struct {
 	sqlprobe.SQLTx
-	entered bool // claims that the user's statements make are theirs to delete
+	entered bool // the check presented tokens; the user's statements must delete their own claims
 }
 
-// Run also counts the rows that triggers write.
+// Run runs a statement. Its count includes the rows that triggers write.
 func (tx probeTx) Run(ctx context.Context, s conform.Statement) (n int64, err error) {
 	if err = tx.QueryRowContext(ctx, "SELECT total_changes()").Scan(&n); err == nil {
 		_, err = tx.SQLTx.Run(ctx, s)

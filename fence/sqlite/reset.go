@@ -32,7 +32,7 @@ const resetsSQL = `CREATE TABLE IF NOT EXISTS fence_resets (
   highest   INTEGER NOT NULL
 )`
 
-// Reset lowers marks in one transaction, records that, and returns those that it lowered. It returns
+// Reset lowers marks in one transaction, records the reset, and returns the marks that it lowered. It returns
 // fence.ErrBusy, with nothing changed, if another writer does not finish in time.
 func Reset(ctx context.Context, db *sql.DB, r fence.Reset) (lowered []fence.NamedMark, err error) {
 	if err := r.Check(); err != nil {

@@ -32,7 +32,7 @@ func stored(ctx context.Context, tx *sql.Tx, table string) (s sqlguard.Stored, e
 
 // modeOf returns the mode of an entry of fence_protected.
 func modeOf(ctx context.Context, tx *sql.Tx, name string) (mode fence.Mode, err error) {
-	recorded, err := hasTable(ctx, tx, "fence_watched") // not before v0.17.0
+	recorded, err := hasTable(ctx, tx, "fence_watched") // the table is missing before v0.17.0
 	if err != nil {
 		return mode, err
 	}
@@ -40,8 +40,8 @@ func modeOf(ctx context.Context, tx *sql.Tx, name string) (mode fence.Mode, err 
 	return mode, err
 }
 
-// reportingSQL has a row if an entry of fence_protected is in report mode. Its triggers tell, or else the record of
-// watch.sql, if there is one.
+// reportingSQL has a row if an entry of fence_protected is in report mode. The entry's triggers tell the mode or,
+// without triggers, the record of watch.sql, if there is one.
 func reportingSQL(name string, recorded bool) string {
 	otherwise := "0"
 	if recorded {

@@ -65,9 +65,9 @@ type unsafeTrigger struct {
 	effect    fence.Effect
 }
 
-// unsafeTriggers finds them by their text, and errs on the side of reporting one. There are three kinds: an AFTER
-// trigger with RAISE(IGNORE); any trigger with FAIL, also on a table to which changes cascade; and a trigger that is
-// newer than the guard's, which fires first and can violate a constraint under OR FAIL.
+// unsafeTriggers finds a table's unsafe triggers by their text, and errs on the side of reporting a trigger. There are
+// three kinds: an AFTER trigger with RAISE(IGNORE); any trigger with FAIL, also on a table to which changes cascade;
+// and a trigger that is newer than the guard's, which fires first and can violate a constraint under OR FAIL.
 func unsafeTriggers(ctx context.Context, q sqlrows.Querier, table string) (all []unsafeTrigger, err error) {
 	type trigger struct {
 		name, text  string

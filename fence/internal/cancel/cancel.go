@@ -22,7 +22,7 @@ func Cleanup(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // Abandon calls do, and returns soon after ctx has ended even if do has not. Many drivers ignore their context while
 // they commit or wait for a lock. do then continues in the background, so its effect must be harmless, and it must use
-// only what is safe for concurrent use. A panic of do reaches the caller if that is still waiting.
+// only what is safe for concurrent use. A panic of do reaches the caller if the caller is still waiting.
 func Abandon(ctx context.Context, do func() error) error {
 	if err := ctx.Err(); err != nil {
 		return err

@@ -1,5 +1,5 @@
-// Package claim explains why a SQL guard did not admit a token, where the guard cannot. It cannot see a mark that
-// another transaction has not committed, so only the writer can tell that it is waiting for itself.
+// Package claim explains why a SQL guard did not admit a token, where the guard cannot. The guard cannot see a mark
+// that another transaction has not committed, so only the writer can tell that it is waiting for itself.
 package claim
 
 import (
@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// Token is fence.Token, whose package imports this one.
+// Token is a copy of fence.Token, because package fence imports this package.
 type Token struct {
 	Resource string
 	Number   int64

@@ -3,7 +3,7 @@ package finding
 
 import "github.com/highwater/highwater/fence"
 
-// New begins the text with the kind, as [fence.Finding] promises.
+// New returns a finding whose text begins with its kind, as [fence.Finding] promises.
 func New(effect fence.Effect, kind fence.FindingKind, subject, text string) fence.Finding {
 	return fence.Finding{Effect: effect, Subject: subject, Text: string(kind) + ": " + text, Kind: kind}
 }

@@ -1,5 +1,5 @@
-// Package lost describes a guard whose marks are gone, in the same words for every store. Such a guard accepts
-// stale tokens, so it must never look like a new one.
+// Package lost describes a guard whose marks are gone, in the same words for every store. Such a guard accepts stale
+// tokens, so it must never look like a new guard.
 package lost
 
 import "github.com/highwater/highwater/internal/hint"

@@ -10,13 +10,13 @@ import (
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 )
 
-// These can change what the application's own statements do.
+// These pragmas can change what the application's own statements do.
 const (
 	ForeignKeys       = "foreign_keys"
 	RecursiveTriggers = "recursive_triggers"
 )
 
-// All lists them.
+// All lists the pragmas above.
 var All = []string{ForeignKeys, RecursiveTriggers}
 
 var (
@@ -31,12 +31,13 @@ var (
 // Schema describes all databases of a connection, including the temporary one.
 type Schema struct {
 	actions       bool // a foreign key has CASCADE, SET NULL or SET DEFAULT
-	triggers      bool // the application has one of its own
+	triggers      bool // the application has a trigger of its own
 	guardedTables bool
 }
 
-// Borrows reports whether a helper turns on a pragma that it does not refuse. Only guarded tables need recursive_triggers,
-// but one can be installed while the helper waits for the write lock. So it stays off only for the application's triggers.
+// Borrows reports whether a helper turns on a pragma that it does not refuse. Only guarded tables need
+// recursive_triggers, but a table's guard can be installed while the helper waits for the write lock. So the pragma
+// stays off only if the application has triggers.
 func (s Schema) Borrows(name string) bool { return name != RecursiveTriggers || !s.triggers }
 
 // Refusal returns why only the application may turn a pragma on, or nil if a helper may.

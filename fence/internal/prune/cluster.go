@@ -35,15 +35,15 @@ func (r *run) listLeases(ctx context.Context) (leases, error) {
 // sampleSize bounds each list of marks that is compared with the cluster's history.
 const sampleSize = 64
 
-// evidence shows whether the marks come from the cluster. Marks do not name their issuer, and the floor would lock
-// out the holders of any other.
+// evidence shows whether the marks come from the cluster. Marks do not name their issuer, and the floor would lock out
+// the holders of any other cluster.
 type evidence struct {
 	least lease.Token
 	live  leases
 
 	highest  Mark
-	lowest   Mark   // above the floor, and not of a live lease
-	borrowed []Mark // with the live token of another resource
+	lowest   Mark   // the lowest mark that is above the floor, and not of a live lease
+	borrowed []Mark // marks that have the live token of another resource
 	spread   []Mark // every 2^thinned-th mark
 	thinned  int
 	seen     int
@@ -78,7 +78,7 @@ func (e *evidence) add(m Mark) {
 
 const oneCluster = "check --endpoints; a guard that several clusters share cannot be pruned"
 
-// check refuses marks that contradict the cluster and, without OnlyCluster, those that leave a doubt.
+// check refuses marks that contradict the cluster and, without OnlyCluster, marks that leave a doubt.
 func (e *evidence) check(ctx context.Context, p fence.Prune) error {
 	now, err := p.Cluster.Floor(ctx)
 	if err != nil || e.highest.Token == 0 {

@@ -98,8 +98,8 @@ func (r *run) plan(ctx context.Context) (err error) {
 	return nil
 }
 
-// chooseFloor returns a floor that is at most the cluster's last token + 1. It is never above the highest mark, which
-// therefore stays: a guard that loses its settings recovers from it.
+// chooseFloor returns a floor that is at most the cluster's last token + 1. The floor is never above the highest mark,
+// which therefore stays: a guard that loses its settings recovers from that mark.
 func (r *run) chooseFloor(ctx context.Context) (lease.Token, error) {
 	live, err := r.listLeases(ctx)
 	if err != nil {
@@ -150,14 +150,15 @@ func (r *run) apply(ctx context.Context) error {
 	return nil
 }
 
-// transact rests after each attempt for as long as it took, which leaves writers half of the time.
+// transact runs do in a transaction, and retries while the guard is busy. It rests after each attempt for as long as
+// the attempt took, which leaves writers half of the time.
 func (r *run) transact(ctx context.Context, do func(Tx) error) error {
 	for n := 1; ; n++ {
 		began := time.Now()
 		err := r.store.Transact(ctx, do)
 		select {
 		case <-ctx.Done():
-			if err != nil { // drivers report that in different ways
+			if err != nil { // drivers report a cancellation in different ways
 				return ctx.Err()
 			}
 		case <-time.After(time.Since(began)):

@@ -17,8 +17,8 @@ import (
 const (
 	// BatchSize is the most marks in one statement.
 	BatchSize = 500
-	// LockTimeout is the default limit of a wait for writers. Others queue behind that wait, so it is below their
-	// default timeout.
+	// LockTimeout is the default limit of a wait for writers. Other writers queue behind that wait, so the limit is below
+	// their default timeout.
 	LockTimeout = time.Second
 )
 
@@ -51,11 +51,11 @@ type Store interface {
 
 // Tx is a transaction of a [Store].
 type Tx interface {
-	// RaiseFloor returns [ErrFloorMoved] unless the floor is from. Each resource of keep that has no mark gets from as
-	// its mark, or 1, so that it accepts the same tokens as before.
+	// RaiseFloor changes the floor, or returns [ErrFloorMoved] unless the current floor equals from. Each resource of
+	// keep that has no mark gets from as its mark, or 1, so that it accepts the same tokens as before.
 	RaiseFloor(ctx context.Context, from, to lease.Token, keep []string) error
-	// Remove locks the floor, and returns [ErrFloorMoved] if it differs. It deletes those of the marks that are below
-	// the floor and not in use, and returns their number.
+	// Remove locks the floor, and returns [ErrFloorMoved] if it differs from floor. It deletes the named marks that are
+	// below the floor and not in use, and returns their number.
 	Remove(ctx context.Context, floor lease.Token, names []string) (int64, error)
 	// Enter presents a token.
 	Enter(ctx context.Context, t fence.Token) error
@@ -64,7 +64,7 @@ type Tx interface {
 // Guard is a guard's settings.
 type Guard struct {
 	Least       lease.Token // the floor
-	AllowInsert bool        // some table has that exemption
+	AllowInsert bool        // whether some table has the exemption --allow-insert
 }
 
 // Mark is a stored mark.

@@ -1,7 +1,8 @@
 // Package redisonce sends Redis commands that must not run twice.
 //
 // go-redis resends a command after a timeout or a broken connection, and a cluster client does so whatever its
-// MaxRetries is. NoRetry prevents that, but also the harmless retries, so this package makes those itself.
+// MaxRetries is. NoRetry prevents that, but also prevents the harmless retries, so this package makes those retries
+// itself.
 package redisonce
 
 import (

@@ -22,7 +22,7 @@ func User() string {
 	return fmt.Sprint("uid ", os.Getuid())
 }
 
-// Run lowers one mark after another, and returns those that it lowered, also with an error. It stores the record
+// Run lowers one mark after another, and returns the marks that it lowered, even with an error. It stores the record
 // first, so that no crash leaves a lowered mark unrecorded; the record therefore counts the listed marks.
 func Run(
 	r fence.Reset, by string, record func(fence.ResetRecord) error, lower func(fence.NamedMark) (bool, error),

@@ -27,7 +27,7 @@ func checkCooperative(o *fence.TableOptions) error {
 }
 
 // Cooperative returns the note about a cooperative guard, and the best level that its database can have. If the
-// database also has guarded tables, that is their level.
+// database also has guarded tables, the level is ofTables.
 func Cooperative(hasTables bool, ofTables fence.Level) (fence.Finding, fence.Level) {
 	note := finding.New(fence.Note, fence.KindCooperative, "guard",
 		"a stale token is rejected, but a write without a token is not checked")

@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/shell"
 )
 
-// DefaultLockTimeout is the lock timeout of a guard that was never given one.
+// DefaultLockTimeout is the lock timeout of a guard that was never given a lock timeout.
 const DefaultLockTimeout = 3 * time.Second
 
 // Stored is what an earlier installation has left in the database.
@@ -29,7 +29,7 @@ type option struct {
 	keep  fence.Keep
 	name  string
 	unset string                // the flag that selects the default
-	flags func(*options) string // the flags that select its value, or "" for the default
+	flags func(*options) string // returns the flags that select the option's value, or "" for the default
 	copy  func(to, from *options)
 }
 
@@ -81,7 +81,7 @@ func repeated(flag string, values ...string) string {
 	return strings.Join(flags, " ")
 }
 
-// Apply copies the options of o.Keep into o, and checks that they suit the others.
+// Apply copies the options of o.Keep into o, and checks that they suit o's other options.
 func (s Stored) Apply(o *fence.TableOptions) error {
 	for _, option := range all {
 		if o.Keep&option.keep != 0 {
@@ -122,11 +122,12 @@ func (s Stored) Compare(after Stored, keep fence.Keep) (r fence.Reconfiguration)
 
 // Refusal is a check at the start of a printed script.
 type Refusal struct {
-	Query   string // has a row if the script must fail
+	Query   string // returns a row if the script must fail
 	Message string // short enough for an error of MySQL
 }
 
-// Refusals returns a check for each option of keep that has a query, which finds a value other than the default.
+// Refusals returns a check for each option of keep that has a query. The query finds a stored value other than the
+// default.
 func Refusals(keep fence.Keep, queries map[fence.Keep]string) (refusals []Refusal) {
 	for _, option := range all {
 		if query := queries[keep&option.keep]; query != "" {

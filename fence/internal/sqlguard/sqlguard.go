@@ -64,7 +64,7 @@ func CheckRaise(resource string, to lease.Token) error {
 // ReportMode is the finding about a table in report mode.
 const ReportMode = "the mode is report: writes without a token are counted but allowed; a stale token is still rejected"
 
-// Describe returns one sentence for each exemption. condition is appended to those about updates and inserts.
+// Describe returns one sentence for each exemption. condition is appended to the sentences about updates and inserts.
 func Describe(e fence.Exemptions, condition string) (all []string) {
 	if len(e.Operations) > 0 {
 		all = append(all, DescribeOperations(e.Operations))
@@ -82,8 +82,8 @@ func Describe(e fence.Exemptions, condition string) (all []string) {
 	return all
 }
 
-// Lower lowers the marks of r that still have the listed token, and returns those and the highest of them. The
-// statement minimum takes the new and the old token; named also takes the resource.
+// Lower lowers the marks of r that still have the listed token, and returns those marks and the highest of their
+// tokens. The statement minimum takes the new and the old token; named also takes the resource.
 func Lower(ctx context.Context, tx *sql.Tx, r fence.Reset, minimum, named string) (
 	lowered []fence.NamedMark, highest int64, err error,
 ) {

@@ -54,17 +54,17 @@ func bind(text, resource, value string) conform.Statement {
 // Driver is what differs between the databases.
 type Driver struct {
 	Table string // the scratch table
-	Paths []Path // the first one inserts
+	Paths []Path // the first path inserts
 	// Create creates the scratch table, unless it has done so already.
 	Create func(ctx context.Context) error
-	// Begin starts a transaction on a connection of its own and presents the tokens. purpose is the name of the path
-	// or another word for the check's own SQL, and empty for the user's. The Tx can be non-nil even after an error.
+	// Begin starts a transaction on a connection of its own and presents the tokens. purpose is the name of the path or
+	// another word for the check's own SQL, and empty for the user's SQL. The Tx can be non-nil even after an error.
 	Begin func(ctx context.Context, purpose string, tokens []fence.Token) (Tx, error)
 	// Query returns the first value of one of the check's own queries.
 	Query func(ctx context.Context, s conform.Statement) (string, error)
 	// Translate returns the error of package fence for a guard's rejection.
 	Translate func(error) error
-	// Denied reports whether any other error comes from the guard or from a missing permission.
+	// Denied reports whether an error that Translate leaves unchanged comes from the guard or from a missing permission.
 	Denied func(error) bool
 	// Retry, if not nil, reports whether the server has rolled back a transaction that any writer would run again.
 	Retry func(error) bool

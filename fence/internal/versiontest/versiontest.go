@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// Changes returns the checksums of current that differ from the recorded ones, and an empty one for each removed routine.
+// Changes returns the checksums of current that differ from the recorded checksums, and an empty checksum for each
+// removed routine.
 func Changes(recorded, current map[string]string) map[string]string {
 	changes := map[string]string{}
 	for name := range recorded {

@@ -24,11 +24,11 @@ const (
 // Counter counts the data in a body. The zero value is at the body's start.
 type Counter struct {
 	state state
-	size  int64 // of the chunk's remaining data
+	size  int64 // how many bytes of the chunk's data remain
 }
 
 // Count consumes the next bytes of the body, and returns how many of them a store may take for data. From the first
-// malformed byte, and after the last chunk, those are all of them.
+// malformed byte, and after the last chunk, every byte counts.
 func (c *Counter) Count(p []byte) (data int) {
 	for len(p) > 0 {
 		switch c.state {

@@ -14,7 +14,7 @@ import (
 	"slices"
 )
 
-// children lists the elements that each one may contain. The others contain text.
+// children lists the child elements that each element may contain. Unlisted elements contain text.
 var children = map[string][]string{
 	"":       {"Delete"},
 	"Delete": {"Object", "Quiet"},

@@ -1,8 +1,8 @@
 // Package gate orders the writes to each resource by their tokens. It knows nothing about HTTP.
 //
-// A resource's gate rejects tokens below the mark, and makes a larger token wait until the requests of smaller ones
+// A resource's gate rejects tokens below the mark, and makes a larger token wait until the requests of smaller tokens
 // have finished. If the outcome of a request is unknown, the service may still be running it, so its token is
-// quarantined: for a fixed time, larger tokens wait as if it were in flight.
+// quarantined: for a fixed time, larger tokens wait as if the request were in flight.
 package gate
 
 import (
@@ -30,14 +30,14 @@ type gate struct {
 
 	mu       sync.Mutex
 	loaded   bool          // whether mark has been read from the store
-	mark     fence.Mark    // as stored
+	mark     fence.Mark    // the stored mark, without the minimum mark applied
 	inFlight map[int64]int // the number of admitted, unfinished requests, by token
 	recorded int64         // the token that the store has as in flight, or 0
 
 	blockedSince time.Time       // when a larger token began to wait for inFlight, or zero
-	superseded   context.Context // cancelled when that wait begins
+	superseded   context.Context // cancelled when a larger token begins to wait
 	supersede    context.CancelFunc
-	aborted      context.Context // cancelled when it has lasted as long as a quarantine
+	aborted      context.Context // cancelled when the wait has lasted as long as a quarantine
 	abort        context.CancelFunc
 
 	quarantined   int64 // the largest token with an unknown outcome
@@ -61,7 +61,7 @@ func (g *gate) block() {
 	}
 }
 
-// unblock prepares a gate without requests in flight for new ones.
+// unblock prepares a gate that has no requests in flight for new requests.
 func (g *gate) unblock() {
 	g.blockedSince = time.Time{}
 	g.superseded, g.supersede = context.WithCancel(context.Background())
@@ -160,7 +160,7 @@ func (s *Set) admit(ctx context.Context, g *gate, t fence.Token, forward bool, l
 		if err != nil {
 			return err
 		}
-		// The mark stays during this wait. Otherwise a retry would equal it, and pass.
+		// The mark stays unchanged during this wait. Otherwise a retry would equal the mark, and pass.
 		if left := time.Until(s.delayEnd); left > 0 && (t.Number > g.mark.Number || s.delayAll) {
 			g.block() // this wait counts towards the abort of a hung request
 			const cause = "the proxy has just started, and an earlier proxy's requests may still run"

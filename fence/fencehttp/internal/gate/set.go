@@ -37,7 +37,7 @@ type Set struct {
 }
 
 // NewSet quarantines the requests that were in flight when the store was last used. drainTimeout limits how long a
-// request waits for older ones. Timeouts and quarantines are reported to limits.
+// request waits for older requests. Timeouts and quarantines are reported to limits.
 func NewSet(st *store.Store, drainTimeout, quarantine time.Duration, limits *overload.Limiter) (*Set, error) {
 	s := &Set{store: st, limits: limits, drainTimeout: drainTimeout, quarantine: quarantine, gates: map[string]*gate{}}
 	limits.Declare(limitDrain, limitAbort, limitQuarantine)
@@ -72,14 +72,14 @@ func (s *Set) DelayNewTokens(end time.Time) { s.delayEnd = end }
 // DelayAllTokens is DelayNewTokens, but includes the tokens that equal their mark.
 func (s *Set) DelayAllTokens(end time.Time) { s.delayEnd, s.delayAll = end, true }
 
-// Close records which requests have finished. The others will be quarantined by the next Set.
+// Close records which requests have finished. The next Set will quarantine the unfinished requests.
 func (s *Set) Close() error {
 	s.stop()
 	s.evictor.Wait()
 	return s.closeErr
 }
 
-// lock returns a resource's gate, locked. It is not evicted before unlock is called, even while it waits.
+// lock returns a resource's gate, locked. The gate is not evicted before unlock is called, even during a wait.
 func (s *Set) lock(resource string) (g *gate, unlock func()) {
 	s.mu.Lock()
 	if g = s.gates[resource]; g == nil {

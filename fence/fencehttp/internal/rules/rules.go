@@ -18,7 +18,7 @@ type Rules []Rule
 
 // Rule is one parsed rule.
 type Rule struct {
-	Text     string         // as it was written
+	Text     string         // the rule as it was written
 	methods  []string       // nil means every method except reads
 	path     []element      // one for each segment
 	resource []element      // the parts of the lease name; nil for an exemption
@@ -31,7 +31,7 @@ type element struct {
 	variable, rest bool
 }
 
-// Parse parses a list of rules. It rejects a rule that an earlier one shadows.
+// Parse parses a list of rules. It rejects a rule that an earlier rule shadows.
 func Parse(texts []string) (Rules, error) {
 	if len(texts) == 0 {
 		return nil, lease.BadRequest("rule", `must be given at least once, like "PUT,DELETE /invoices/{id} => invoices/{id}"`)

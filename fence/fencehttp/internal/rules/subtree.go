@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// OwnsSubtree reports whether a request with a resource's token, or with none if that is empty, may delete all paths
-// below an escaped one. A DELETE rule must match them all, and no write to one of them may need another resource.
+// OwnsSubtree reports whether a request with the token of resource, or without a token if resource is empty, may delete
+// all paths below the escaped path. A DELETE rule must match them all, and no write to any of them may need another
+// resource.
 func (all Rules) OwnsSubtree(resource, path string) bool {
 	segments, err := decodePath(strings.TrimSuffix(path, "/")+"/", checkLiteral)
 	if err != nil {

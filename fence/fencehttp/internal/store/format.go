@@ -23,8 +23,8 @@ const (
 	versionKey = "version"
 	leastKey   = "least"
 	stopKey    = "stopped" // the Unix time in milliseconds, and the rules; a state from before v0.13.0 lacks it
-	// runningKey exists while the service may be running a request. It has the Unix time in milliseconds until which
-	// that may have passed under other rules, and the rules. A state from before v0.14.0 lacks it.
+	// runningKey exists while the service may be running a request. Its record has the Unix time in milliseconds until
+	// which such a request may have passed under other rules, and the rules. A state from before v0.14.0 lacks the key.
 	runningKey  = "running"
 	resetPrefix = "reset/" // followed by a counter
 )
@@ -35,7 +35,7 @@ func put(b *bolt.Bucket, name string, number int64, text string) error {
 	return b.Put(key, binary.BigEndian.AppendUint64(record, checksum(key, record)))
 }
 
-// get returns zero values if there is no such record.
+// get reads a record. It returns zero values if there is no such record.
 func get(b *bolt.Bucket, name string) (number int64, text string, err error) {
 	key := []byte(name)
 	if record := b.Get(key); record != nil {

@@ -68,7 +68,7 @@ func Open(dir string) (*Store, error) {
 	return s, nil
 }
 
-// AdminKey returns the key that authorizes changes to marks. If there is none, it generates one with at least 128
+// AdminKey returns the key that authorizes changes to marks. If there is none, it generates a key with at least 128
 // random bits.
 func (s *Store) AdminKey() (string, error) {
 	path := filepath.Join(filepath.Dir(s.Path()), KeyFile)
@@ -95,7 +95,7 @@ func create(dir, path string) error {
 			"the marks are lost: restore it, or remove %s and start on a private --listen address; either way, "+
 				"run highwater fence raise URL --from-authority before writers can connect", filepath.Join(dir, KeyFile))
 	}
-	temporary := path + "." + rand.Text() // random, in case a crash left an earlier one
+	temporary := path + "." + rand.Text() // random, in case a crash left an earlier temporary file
 	db, err := openFile(temporary)
 	if err != nil {
 		return errors.Join(err, os.Remove(temporary))
@@ -176,7 +176,7 @@ func (s *Store) load(tx *bolt.Tx) (err error) {
 		return err
 	}
 	s.least.Store(least)
-	// This comes last because it runs in another goroutine, where a panic cannot be recovered.
+	// tx.Check comes last because it runs in another goroutine, where a panic cannot be recovered.
 	for problem := range tx.Check() {
 		err = errors.Join(err, problem)
 	}

@@ -14,19 +14,19 @@ func (s *Store) IsNew() bool { return s.created }
 type LastRun struct {
 	// Stopped is the time of RecordStop, or long past.
 	Stopped time.Time
-	// Unsettled reports whether the service may still be running their requests, and OtherRules whether those passed
-	// under other rules than the starting proxy's.
+	// Unsettled reports whether the service may still be running earlier proxies' requests, and OtherRules whether those
+	// requests passed under other rules than the starting proxy's.
 	Unsettled, OtherRules bool
 }
 
 // Start records that a proxy is about to forward requests under these rules. Earlier proxies' requests will have
 // finished by settledAt.
 //
-// It removes the record of RecordStop, so that neither a crash nor a later backup leaves that behind. A record that is
-// corrupt or cannot be removed counts as none.
+// It removes the record of RecordStop, so that neither a crash nor a later backup leaves that record behind. A record
+// that is corrupt or cannot be removed counts as absent.
 func (s *Store) Start(rules string, settledAt time.Time) (last LastRun) {
 	var stopped int64
-	_ = s.db.View(func(tx *bolt.Tx) error { // apart from the update, which fails on a full disk
+	_ = s.db.View(func(tx *bolt.Tx) error { // separate from the update, which fails on a full disk
 		var stoppedWith string
 		stopped, stoppedWith, _ = get(tx.Bucket(settingsBucket), stopKey)
 		mixedUntil, earlier, err := get(tx.Bucket(settingsBucket), runningKey)
@@ -58,7 +58,7 @@ func (s *Store) RecordStop(rules string) error {
 	})
 }
 
-// RecordSettled records that the service has finished the requests of this proxy and of all earlier ones.
+// RecordSettled records that the service has finished the requests of this proxy and of all earlier proxies.
 func (s *Store) RecordSettled() error {
 	return s.update(func(tx *bolt.Tx) error { return tx.Bucket(settingsBucket).Delete([]byte(runningKey)) })
 }

@@ -65,8 +65,8 @@ func (s *Store) update(change func(*bolt.Tx) error) error {
 	return nil
 }
 
-// commitLoop commits changes. Those that arrive during one commit share the next. (bbolt's Batch would delay each by
-// a timer.)
+// commitLoop commits changes. Changes that arrive during a commit share the next commit. (bbolt's Batch would delay
+// each change by a timer.)
 func (s *Store) commitLoop() {
 	for {
 		var batch []write
@@ -115,8 +115,8 @@ func (s *Store) EachMark(visit func(resource string, token int64)) error {
 	return s.db.View(func(tx *bolt.Tx) error { return each(tx.Bucket(marksBucket), visit) })
 }
 
-// Put stores a resource's mark unless it is zero, and in the same commit the token of its requests in flight unless
-// that is zero.
+// Put stores a resource's mark, unless m is zero. In the same commit it stores the token of the resource's requests in
+// flight, unless inFlight is zero.
 func (s *Store) Put(resource string, m fence.Mark, inFlight int64) error {
 	return s.update(func(tx *bolt.Tx) (err error) {
 		if m.Number != 0 {
