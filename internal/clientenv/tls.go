@@ -12,7 +12,7 @@ import (
 // TLSFiles names the PEM files of a certificate, its TLS key and a CA. Each may be empty, or be replaced while in use.
 type TLSFiles struct {
 	Cert, Key, CA string
-	// Flags are the names of the three files in errors.
+	// Flags are the names by which errors refer to the three files.
 	Flags [3]string
 }
 
@@ -44,8 +44,8 @@ func (f TLSFiles) Load() (*tls.Config, error) {
 	return config, nil
 }
 
-// Follow returns a function for client.Config.GetTLS, which loads the files again whenever they have changed. While
-// they are invalid, it returns the last good configuration, at first current.
+// Follow returns a function for client.Config.GetTLS, which loads the files again whenever they have changed. While the
+// files are invalid, the function returns the last good configuration, which at first is current.
 func (f TLSFiles) Follow(current *tls.Config) func() *tls.Config {
 	var mu sync.Mutex
 	var loaded [3]string
@@ -61,7 +61,8 @@ func (f TLSFiles) Follow(current *tls.Config) func() *tls.Config {
 	}
 }
 
-// contents fails for a file that is not regular. A pipe can be read only once, and opening it again may block.
+// contents reads the files. It fails for a file that is not regular, because a pipe can be read only once, and opening
+// it again may block.
 func (f TLSFiles) contents() (all [3]string, ok bool) {
 	for i, path := range []string{f.CA, f.Cert, f.Key} {
 		if path == "" {

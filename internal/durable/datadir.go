@@ -5,8 +5,8 @@ import "errors"
 // ErrInUse means that another process has locked a data directory. It says nothing about the data.
 var ErrInUse = errors.New("is in use by another process")
 
-// A recovery sets a node's files aside in these subdirectories of its data directory. It uses the second if it may not
-// write to the first.
+// A recovery sets a node's files aside in one of these subdirectories of its data directory. It uses OwnLostAndFound if
+// it may not write to LostAndFound.
 const (
 	LostAndFound    = "lost+found"
 	OwnLostAndFound = "lost+found.highwater"

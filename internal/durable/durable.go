@@ -20,9 +20,9 @@ func SyncDir(path string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// CheckBoltMeta verifies the two meta pages at the start of a Bolt file (type Meta in bbolt v1.5.1), which commits write
-// in turn. Bolt ignores a corrupt one, and so loses the last commit. A crash cannot tear one, because its contents fit
-// in a disk sector.
+// CheckBoltMeta verifies the two meta pages at the start of a Bolt file (type Meta in bbolt v1.5.1), which commits
+// write in turn. Bolt ignores a corrupt meta page, and so loses the last commit. A crash cannot tear a meta page,
+// because its contents fit in a disk sector.
 func CheckBoltMeta(file io.ReaderAt) error {
 	const pageHeader, checksumAt, pageSizeAt, magic = 16, 56, 8, 0xed0cdaed
 	meta, at := make([]byte, checksumAt+8), int64(pageHeader)

@@ -12,8 +12,8 @@ import (
 // is down still owns its TCP port.
 var reserved sync.Map
 
-// Pick returns n TCP ports that were just free, and that no running process has picked before. They are below the
-// ephemeral range, where an outgoing connection could take a stopped server's port.
+// Pick returns n TCP ports that were just free, and that no running process has picked before. The ports are below the
+// ephemeral range, in which an outgoing connection could take a stopped server's port.
 func Pick(n int) (ports []int, err error) {
 	const lowest, highest, tries = 18_000, 30_000, 1_000
 	for range tries {

@@ -42,8 +42,8 @@ func checkQueues(x *index, f *findings) {
 	}
 }
 
-// requestedTogether returns the resources that were requested with others, and their pools. Those can be free while
-// their first waiter waits for the others.
+// requestedTogether returns the resources that were requested together with other resources, and their pools. Such a
+// resource can be free while its first waiter waits for the others.
 func requestedTogether(records []Record) map[string]bool {
 	together := map[string]bool{}
 	for i := range records {
@@ -57,8 +57,8 @@ func requestedTogether(records []Record) map[string]bool {
 	return together
 }
 
-// checkLine checks that no waiter in a queue record got a resource ahead of an earlier one that could have had it. It
-// returns the latest grant of those that were in line for the resource.
+// checkLine checks that no waiter in a queue record got a resource ahead of an earlier waiter that could have had it.
+// It returns the latest grant among the waiters that were in line for the resource.
 func checkLine(x *index, queue *Record, name string, f *findings) (last *grant) {
 	for _, holder := range queue.Waiters {
 		a := x.acquires[holder]

@@ -22,7 +22,7 @@ func CheckRising(records []Record) []Violation {
 		}
 		return cmp.Or(r.Key, r.String())
 	}
-	asked := map[string]int64{} // the first attempt, whose response may have been lost
+	asked := map[string]int64{} // when each request's first attempt began; its response may have been lost
 	for i := range records {
 		if r := &records[i]; r.Op == OpAcquire || r.Op == OpNext {
 			if at, found := asked[request(r)]; !found || r.Invoke < at {

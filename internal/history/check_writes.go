@@ -6,8 +6,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// checkWrites checks guarded writes. I7: exactly the stale ones are rejected. I6: no acknowledged write is
-// lost.
+// checkWrites checks guarded writes. I7: exactly the stale writes are rejected. I6: no acknowledged write is lost.
 func checkWrites(records []Record, f *findings) {
 	type value struct{ resource, name string }
 	writes := map[value][]*Record{}
@@ -29,7 +28,7 @@ func checkWrites(records []Record, f *findings) {
 			if r.Over > r.Token {
 				f.add("I7", evidence{r}, "token %d overwrote token %d", r.Token, r.Over)
 			}
-			// The span ends below its token, because a holder may write with the same one again.
+			// The span ends below its token, because a holder may write with the same token again.
 			accepted = append(accepted, span{r.Invoke, r.Return, int64(r.Token), int64(r.Token) - 1, r})
 			versions = append(versions, span{r.Invoke, r.Return, r.Version, r.Version, r})
 		}

@@ -10,7 +10,7 @@ import (
 type Effect struct {
 	// Held counts the leases that were live when the fault began, and Lost those that were lost during it.
 	Held, Lost int
-	// Stalled reports that a stall of the machine excused its losses, or could have excused one.
+	// Stalled reports that a stall of the machine excused the fault's losses, or could have excused a loss.
 	Stalled bool
 }
 
@@ -47,7 +47,7 @@ func indexHolds(records []Record) *index {
 
 func (x *index) effect(fault *Record, outages Outages) (e Effect) {
 	end := fault.Return + nanos(fault.RecoveryMs)
-	next := never // a loss from then on belongs to a later fault
+	next := never // the next fault's start; a loss from then on belongs to a later fault
 	for _, other := range x.faults {
 		if other.Invoke >= end && other != fault {
 			next = min(next, other.Invoke)

@@ -14,14 +14,14 @@ const MaxScan = 50_000
 // State is a node's state. The work of a call is bounded, however many leases there are. Log entries are
 // applied during a call, so its result is not a snapshot.
 type State interface {
-	// Totals is an exception to that bound: it visits each lease from before a restore.
+	// Totals counts the objects. It is an exception to the bound on work: it visits each lease from before a restore.
 	Totals() Totals
-	// EventsBeginAtRestore reports that a restore or a recovery has discarded the events before those that are retained.
+	// EventsBeginAtRestore reports that a restore or a recovery has discarded the events before the retained events.
 	EventsBeginAtRestore() bool
 	// Contended returns the visible resources with the most waiters, longest queue first.
 	Contended(limit int, visible func(resource string) bool) []Contended
-	// Search returns the leases whose holder contains text, ignoring case. Unless next is empty, the search
-	// continues after it, even if the page is short.
+	// Search returns the leases whose holder contains text, ignoring case. Unless next is empty, the search continues
+	// after next, even if the page is short.
 	Search(p lease.Page, text string) (found []lease.Lease, next string)
 	// Prefixes counts the leases under prefix, and groups them by their name up to the next slash.
 	Prefixes(prefix string, limit int) Prefixes
@@ -29,7 +29,8 @@ type State interface {
 	History(resource string, limit int) []lease.TokenInfo
 	// MinHold returns the time left of a grant's minimum hold, or 0 if it has none.
 	MinHold(lease.Token) time.Duration
-	// Taken describes what keeps a resource from being granted. It is zero if nothing does. now is by the wall clock.
+	// Taken describes what keeps a resource from being granted. The result is zero if nothing does. now is the wall
+	// clock's time.
 	Taken(resource string, now time.Time) Taken
 	// Slots returns the slots of a pool that cannot be granted, lowest first.
 	Slots(pool string) []Slot
@@ -40,20 +41,20 @@ type State interface {
 
 // Taken describes a resource's lease, minimum hold and lock delay together.
 type Taken struct {
-	Token lease.Token `json:"token"` // of the lease, which may have ended
+	Token lease.Token `json:"token"` // the token of the lease, which may have ended
 	// RemainingMS is the time until the resource can be granted, unless its lease is renewed or ends early.
 	RemainingMS int64 `json:"remaining_ms"`
-	MinHoldMS   int64 `json:"min_hold_ms,omitzero"`   // the time left
-	LockDelayMS int64 `json:"lock_delay_ms,omitzero"` // all of it while the lease is live, and then the time left
+	MinHoldMS   int64 `json:"min_hold_ms,omitzero"`   // the time left of the minimum hold
+	LockDelayMS int64 `json:"lock_delay_ms,omitzero"` // the whole delay while the lease is live, and then the time left
 	Renewed     bool  `json:"renewed,omitzero"`       // a renewal has moved the deadline by over an eighth of the TTL
 }
 
 // Slot is a slot that has a lease, or that an ended lease still blocks.
 type Slot struct {
 	Resource    string       `json:"resource"`
-	Reason      lease.Reason `json:"reason"` // held, min-hold or lock_delay; of the last two, the one that ends later
+	Reason      lease.Reason `json:"reason"` // held, min-hold or lock_delay; of the last two, whichever ends later
 	Holder      string       `json:"holder,omitzero"`
-	Token       lease.Token  `json:"token,omitzero"` // like Holder, only of a live lease
+	Token       lease.Token  `json:"token,omitzero"` // like Holder, set only for a live lease
 	RemainingMS int64        `json:"remaining_ms"`
 	TakenMS     int64        `json:"taken_ms"` // see Taken.RemainingMS
 	Restored    bool         `json:"restored,omitzero"`
@@ -65,7 +66,7 @@ type Totals struct {
 	Waiters   int `json:"waiters"`
 	Sessions  int `json:"sessions"`
 	Sequences int `json:"sequences"`
-	// Restored counts the leases that cannot be renewed, without records. Unlike in Leases, one on several resources
+	// Restored counts the leases that cannot be renewed, without records. Unlike in Leases, a lease on several resources
 	// counts once.
 	Restored int `json:"restored_leases,omitzero"`
 }

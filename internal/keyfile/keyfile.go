@@ -34,7 +34,7 @@ type File struct {
 	mu      sync.Mutex
 	key     string
 	readAt  time.Time     // when the last read began
-	expired bool          // the key was refused since then
+	expired bool          // the key was refused since the last read began
 	reading chan struct{} // nil, or closed when the read in progress ends
 }
 
@@ -57,7 +57,7 @@ func Open(field, path string) (*File, error) {
 	return f, nil
 }
 
-// Key returns the current key. While the file is unreadable, empty or invalid, that is the previous one.
+// Key returns the current key. While the file is unreadable, empty or invalid, Key returns the previous key.
 func (f *File) Key() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -13,9 +13,9 @@ import (
 // Disk is a small file system for one node's data. It can be filled, stalled and cut from its power. It is ext4 in a
 // file in memory, which requires root, e2fsprogs and util-linux. Without those it is a tmpfs, which can only be filled.
 type Disk struct {
-	dir   string // where it is mounted
-	below string // where the file with ext4 is; empty without
-	base  string // the directory of both
+	dir   string // the mount point
+	below string // the directory of the ext4 image; empty for a tmpfs
+	base  string // the parent of dir and below
 }
 
 const diskMiB = 256
@@ -39,7 +39,8 @@ func NewExt4(base, feature string) (*Disk, error) {
 	if err := os.MkdirAll(base, 0o755); err != nil {
 		return nil, err
 	}
-	// A namespace that copies this system's mounts, as ip netns exec does, must lose these when they are unmounted.
+	// A namespace that copies this system's mounts, as ip netns exec does, must lose the disk's mounts when they are
+	// unmounted.
 	if err := execute("mount", "--bind", "--make-shared", base, base); err != nil {
 		return nil, err
 	}
@@ -73,7 +74,7 @@ func (d *Disk) mount() error { return execute("mount", "-o", "loop", d.image(), 
 // nothing back, and mounting the same image returns the same file system, with its cache and its errors. So Forget
 // syncs first, and mounts a copy of the image.
 func (d *Disk) Forget() error {
-	_ = execute("sync", "-f", d.dir) // like umount, it only writes what the disk still accepts
+	_ = execute("sync", "-f", d.dir) // like umount, sync writes only what the disk still accepts
 	if err := execute("umount", d.dir); err != nil {
 		return err
 	}
@@ -132,7 +133,7 @@ func (d *Disk) Fill(leave int64) error {
 	}
 	err = unix.Fallocate(int(f.Fd()), 0, 0, int64(s.Bavail)*s.Bsize-leave<<20)
 	if leave == 0 && errors.Is(err, unix.ENOSPC) {
-		err = nil // it took what there was
+		err = nil // the file took all the space there was
 	}
 	return errors.Join(err, f.Close())
 }

@@ -26,7 +26,7 @@ type Links struct {
 	cut       map[[2]string]bool // from, to
 	delay     time.Duration
 	thin      map[string]*thinLink // by node
-	changed   chan struct{}        // closed when cut or delay have
+	changed   chan struct{}        // closed when cut or delay has changed
 }
 
 // NewLinks returns links without faults.
@@ -131,7 +131,7 @@ func (l *Links) Close() error {
 		err = errors.Join(err, listener.Close())
 	}
 	for conn := range l.conns {
-		_ = conn.Close() // it may have ended by itself
+		_ = conn.Close() // the connection may have ended by itself
 	}
 	l.mu.Unlock()
 	l.Heal()
@@ -152,7 +152,7 @@ func (l *Links) track(conn net.Conn) bool {
 }
 
 func (l *Links) drop(conn net.Conn) {
-	_ = conn.Close() // it may have ended by itself
+	_ = conn.Close() // the connection may have ended by itself
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.conns, conn)
@@ -210,7 +210,7 @@ func readHello(r io.Reader) (hello []byte, server string, err error) {
 func (l *Links) copy(to, from net.Conn, fromNode, toNode string) {
 	type piece struct {
 		data []byte
-		at   time.Time // when it was sent
+		at   time.Time // when the piece was sent
 	}
 	pieces := make(chan piece, 64)
 	go func() {
@@ -232,7 +232,7 @@ func (l *Links) copy(to, from net.Conn, fromNode, toNode string) {
 			continue // until the reader sees its own end
 		}
 		delay := l.pass(fromNode, toNode)
-		time.Sleep(time.Until(p.at.Add(delay))) // what a slow link does
+		time.Sleep(time.Until(p.at.Add(delay))) // delay the data, as a slow link does
 		l.transmit(fromNode, toNode, len(p.data))
 		if _, err := to.Write(p.data); err != nil {
 			broken = true

@@ -27,7 +27,7 @@ func newLogPipe(path string) (*logPipe, error) {
 	}
 	p := &logPipe{in: in, copied: make(chan error, 1)}
 	go func() {
-		var failed error // reading continues after it, or a full disk would block the node
+		var failed error // reading continues after a failed write, or a full disk would block the node
 		for buffer := make([]byte, 32<<10); ; {
 			n, err := out.Read(buffer)
 			if err != nil {
@@ -48,8 +48,8 @@ func newLogPipe(path string) (*logPipe, error) {
 func (p *logPipe) block() (unblock func()) {
 	p.blocked.Lock()
 	var filler sync.WaitGroup
-	// NULs, which are not copied. A pipe holds 16 pages, and a read in progress takes 32 KiB. Draining many more would
-	// outlast the time for a repair on a busy machine.
+	// The filler is NULs, which are not copied to the log. A pipe holds 16 pages, and a read in progress takes 32 KiB.
+	// Draining many more pages would outlast the time for a repair on a busy machine.
 	filler.Go(func() { _, _ = p.in.Write(make([]byte, 32*os.Getpagesize())) })
 	return func() {
 		p.blocked.Unlock()

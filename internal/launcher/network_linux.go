@@ -19,8 +19,8 @@ import (
 type Network struct {
 	subnet string   // "10.a.b."
 	center string   // the bridge's namespace
-	spaces []string // the nodes'
-	hosts  []int    // the last numbers of the nodes' addresses; 0: none yet
+	spaces []string // the nodes' namespaces
+	hosts  []int    // the last number of each node's address; 0: no address yet
 }
 
 // NewNetwork creates a network for the given number of nodes. Move gives them addresses, and Close removes it.
@@ -110,7 +110,7 @@ func (n *Network) Move(i int) error {
 	return err
 }
 
-// etc has the files that programs in a node's namespace find in /etc.
+// etc returns the directory whose files programs in a node's namespace find in /etc.
 func (n *Network) etc(i int) string { return filepath.Join("/etc/netns", n.spaces[i]) }
 
 // inside returns the command line that runs a program in node i's namespace.

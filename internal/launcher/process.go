@@ -61,7 +61,7 @@ func startProcess(binary string, log *os.File, args ...string) (*Process, error)
 	}
 	p := &Process{cmd: cmd, done: make(chan struct{})}
 	go func() {
-		_ = cmd.Wait() // how it ended is in ProcessState
+		_ = cmd.Wait() // ProcessState says how the process ended
 		close(p.done)
 	}()
 	return p, nil

@@ -51,8 +51,8 @@ func (l Limit) Reached(retry time.Duration, args ...any) *lease.Error {
 	return &lease.Error{Code: lease.CodeTooBusy, Limit: l.Label, Detail: fmt.Sprintf(l.format, args...), RetryAfter: retry}
 }
 
-// Restore sets the label of an error that was forwarded or stored. The released encoding has no field for it, and a
-// new one would need a feature level, after which a cluster could not be rolled back.
+// Restore sets the label of an error that was forwarded or stored. The released encoding has no field for the label,
+// and a new field would need a feature level, after which a cluster could not be rolled back.
 func Restore(e *lease.Error) {
 	if e.Code != lease.CodeTooBusy {
 		return

@@ -13,8 +13,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// Limit is the number of bytes that a [Writer] buffers. Beyond it, the oldest lines are dropped: the newest ones
-// explain the current state, or why the process exited.
+// Limit is the number of bytes that a [Writer] buffers. Beyond the limit, the oldest lines are dropped: the newest
+// lines explain the current state, or why the process exited.
 const Limit = 2 << 20
 
 const (
@@ -43,7 +43,7 @@ type Writer struct {
 	queue    []*chunk
 	queued   int           // bytes in queue
 	writing  int           // lines being written
-	idle     chan struct{} // closed when the background goroutine exits; nil if there is none
+	idle     chan struct{} // closed when the background goroutine exits; nil if none is running
 	stalled  bool          // WriteAndWait has timed out, and no write has been prompt since
 	failing  bool          // the last write failed
 	reported int64         // the value of dropped at the last report
@@ -139,7 +139,7 @@ func closedInTime(done <-chan struct{}) bool {
 	}
 }
 
-// enqueue adds lines to the last chunk if that stays within size, or else to a new one. The caller holds mu.
+// enqueue adds lines to the last chunk if the chunk stays within size, or else to a new chunk. The caller holds mu.
 func (w *Writer) enqueue(lines []byte, size int) *chunk {
 	if n := len(w.queue); n == 0 || len(w.queue[n-1].text)+len(lines) > size {
 		w.queue = append(w.queue, &chunk{done: make(chan struct{})})

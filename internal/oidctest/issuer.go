@@ -77,7 +77,7 @@ func Unsigned(header, claims Fields) string {
 type Issuer struct {
 	URL    string
 	CAFile string
-	Key    Key // published at the start
+	Key    Key // the key that is published at the start
 
 	mu       sync.Mutex
 	keys     []Fields
@@ -157,7 +157,8 @@ func (i *Issuer) Requests() []*http.Request {
 	return i.requests
 }
 
-// Claims returns those of a unique token for the audience highwater that is valid for an hour, with changes applied.
+// Claims returns the claims of a unique token for the audience highwater that is valid for an hour, with changes
+// applied.
 func (i *Issuer) Claims(subject string, changes Fields) Fields {
 	now := time.Now().Unix()
 	claims := Fields{

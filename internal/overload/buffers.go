@@ -41,7 +41,7 @@ type Reservation struct {
 // Reserve reserves n bytes for the request that ctx belongs to, before it buffers a body or builds a response of more
 // than [FreeBytes]. If memory is short, it waits up to two seconds, and then returns a too-busy *lease.Error.
 //
-// A request may take half of what is free, so large requests always leave room for smaller ones. While any request
+// A request may take half of what is free, so large requests always leave room for smaller requests. While any request
 // waits, stalled clients lose their reservations: reading their bodies fails with a too-busy *lease.Error.
 func (l *Limiter) Reserve(ctx context.Context, n int64) (*Reservation, error) {
 	c, _ := ctx.Value(connKey{}).(*conn)

@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// FreeBytes is how much of a request body or a response needs no reservation. The connection limit bounds these.
+	// FreeBytes is how much of a request body or a response needs no reservation. The connection limit bounds the total
+	// of these bytes.
 	FreeBytes = 16 << 10
 	// A request's headers need a reservation of headerCost once they exceed freeHeaderBytes. Parsed headers can be
 	// many times larger than their text.
@@ -47,7 +48,7 @@ type conn struct {
 	header            atomic.Pointer[Reservation]
 	evicted, timedOut atomic.Bool
 	halfClosed        atomic.Bool
-	executing         atomic.Bool // a request of a [Socket]
+	executing         atomic.Bool // a request of a [Socket] is being executed
 	// A deadline that has passed when it is set is how the server interrupts a transfer. The client was not too slow.
 	readInterrupted, writeInterrupted atomic.Bool
 }
@@ -113,7 +114,7 @@ func (c *conn) Read(p []byte) (int, error) {
 		c.unread = c.unread[n:]
 		return n, nil
 	}
-	if len(p) == 1 { // how net/http watches for a disconnect while a handler runs; it expects no data
+	if len(p) == 1 { // net/http reads one byte to watch for a disconnect while a handler runs; it expects no data
 		return c.Conn.Read(p)
 	}
 	header := c.awaitsHeader()
@@ -157,7 +158,7 @@ func (c *conn) Write(p []byte) (written int, err error) {
 	if len(p) > FreeBytes {
 		defer c.limiter.buffers.charge(c, int64(len(p))).Release()
 	}
-	for len(p) > 0 && err == nil { // in pieces, so that progress shows
+	for len(p) > 0 && err == nil { // write in pieces, so that progress shows
 		var n int
 		c.writing.Store(monotonic())
 		n, err = c.Conn.Write(p[:min(len(p), progressBytes)])
@@ -180,7 +181,8 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	return c.Conn.SetWriteDeadline(t)
 }
 
-// noteInterruption ignores the removal of a deadline, which can precede the return of the interrupted call.
+// noteInterruption records whether a deadline has already passed. It ignores the removal of a deadline, which can
+// precede the return of the interrupted call.
 func noteInterruption(interrupted *atomic.Bool, deadline time.Time) {
 	if !deadline.IsZero() {
 		interrupted.Store(time.Until(deadline) <= 0)

@@ -108,8 +108,8 @@ func (l *Limiter) Serve(s *http.Server, listener net.Listener) error {
 	return s.Serve(&limitedListener{Listener: listener, limiter: l, done: make(chan struct{})})
 }
 
-// Park admits a request that may keep its connection for long without stalling, such as a wait or a stream. Those
-// cannot be evicted, so they get at most 7/8 of the connections, and then a too-busy *lease.Error. After a nil
+// Park admits a request that may keep its connection for long without stalling, such as a wait or a stream. Such
+// requests cannot be evicted, so they get at most 7/8 of the connections, and then a too-busy *lease.Error. After a nil
 // result, the caller must call [Limiter.Unpark].
 //
 // The last eighth stays free for renewals, releases and health checks.

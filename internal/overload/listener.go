@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// connectionGrace is how long a connection may stall before a new one can evict it. It lets a distant client
+	// connectionGrace is how long a connection may stall before a new connection can evict it. It lets a distant client
 	// finish its handshake, and is short enough for a health check that waits for a place.
 	connectionGrace = 250 * time.Millisecond
 	// pollInterval is how often stalled connections are looked for while something waits. Stalls are not signalled,
@@ -22,7 +22,7 @@ type connections struct {
 	limit   int
 	grace   time.Duration
 	crowded atomic.Bool   // a new connection is waiting, and none can be evicted
-	closed  chan struct{} // signals that one has closed
+	closed  chan struct{} // signals that a connection has closed
 
 	mu   sync.Mutex
 	open map[*conn]struct{}

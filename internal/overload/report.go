@@ -12,7 +12,7 @@ type Limit string
 
 // The limits that a [Limiter] reports by itself.
 const (
-	Connections   Limit = "connections"    // a new connection evicted a stalled one, or had to wait
+	Connections   Limit = "connections"    // a new connection evicted a stalled connection, or had to wait
 	LongRequests  Limit = "long_requests"  // Park refused a request
 	RequestMemory Limit = "request_memory" // Reserve refused a request
 	SlowClient    Limit = "slow_client"    // a stalled client lost its buffer to another request

@@ -40,7 +40,7 @@ func (s Socket) End() (crowded bool) {
 func (s Socket) ReturnToHTTP(ctx context.Context) bool {
 	c := s.conn
 	c.setState(http.StateIdle)
-	_ = c.SetWriteDeadline(time.Time{}) // if these fail, so does the read
+	_ = c.SetWriteDeadline(time.Time{}) // if setting the deadlines fails, so does the read
 	_ = c.SetReadDeadline(time.Now().Add(s.server.IdleTimeout))
 	stop := context.AfterFunc(ctx, c.abort)
 	start := make([]byte, len("GET "))
@@ -56,7 +56,7 @@ func (s Socket) ReturnToHTTP(ctx context.Context) bool {
 
 // returned is a listener that has one connection.
 type returned struct {
-	conn net.Conn // nil once it is accepted
+	conn net.Conn // nil once the connection is accepted
 	addr net.Addr
 }
 

@@ -9,8 +9,9 @@ import (
 // smallRequest is the largest body that uses the lanes for small requests. The clients' batches of renewals fit.
 const smallRequest = 64 << 10
 
-// work is the budget for requests that have arrived and are being decoded or executed. No client can delay those, so
-// requests wait their turn and none is refused. Small requests have two lanes of their own, one of them for holders.
+// work is the budget for requests that have arrived and are being decoded or executed. No client can delay such
+// requests, so they wait their turn and none is refused. Small requests have two lanes of their own, one of them for
+// holders.
 type work struct{ holders, small, large lane }
 
 type lane struct {
@@ -32,9 +33,9 @@ type Work struct {
 	size int64
 }
 
-// StartWork waits for cost bytes with which to decode and execute a body of the given length. holder means that it only
-// renews or releases leases. StartWork fails only if ctx ends. The caller must call [Work.Finish] before it writes the
-// response, because that can stall.
+// StartWork waits for cost bytes with which to decode and execute a body of the given length. holder means that the
+// request only renews or releases leases. StartWork fails only if ctx ends. The caller must call [Work.Finish] before
+// it writes the response, because the write can stall.
 func (l *Limiter) StartWork(ctx context.Context, length int, holder bool, cost int64) (Work, error) {
 	lane := l.work.small
 	if length > smallRequest {

@@ -19,7 +19,7 @@ type Edit struct{ Files, Old, New string }
 // Overlay maps the absolute paths of edited files to their new text.
 type Overlay map[string]string
 
-// Edit applies edits to the files below root. It fails if one no longer fits the source.
+// Edit applies edits to the files below root. It fails if an edit no longer fits the source.
 func (o Overlay) Edit(root string, edits ...Edit) error {
 	root, err := filepath.Abs(root)
 	if err != nil {
@@ -82,6 +82,6 @@ func (o Overlay) Write(dir string) (flag string, err error) {
 		}
 	}
 	path := filepath.Join(dir, "overlay.json")
-	listing, _ := json.Marshal(map[string]any{"Replace": replace}) // only strings
+	listing, _ := json.Marshal(map[string]any{"Replace": replace}) // cannot fail: the map has only strings
 	return "-overlay=" + path, os.WriteFile(path, listing, 0o644)
 }

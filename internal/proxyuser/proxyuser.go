@@ -13,7 +13,7 @@ const (
 	Prefix = Plain + "."
 )
 
-// encoding needs no escapes in a URL, because tools disagree about decoding those. It also hides a colon, which would
+// encoding needs no escapes in a URL, because tools disagree about decoding escapes. It also hides a colon, which would
 // end the user.
 var encoding = base64.RawURLEncoding
 

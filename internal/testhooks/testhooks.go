@@ -5,7 +5,7 @@ package testhooks
 import "context"
 
 var (
-	// SkipQuietPeriod makes the node of a *cluster.Config form its cluster without waiting for an existing one to
+	// SkipQuietPeriod makes the node of a *cluster.Config form its cluster without waiting for an existing cluster to
 	// contact it. That is safe only for a node that nothing else can know.
 	SkipQuietPeriod func(config any)
 	// RenewNow renews everything that a *client.Client holds, so that its holders learn of any loss.

@@ -2,8 +2,8 @@ package testkit
 
 import "testing"
 
-// Cases selects from a table of named cases. The slow tier runs them all, CI those that are named, and the quick tier
-// only the first of those.
+// Cases selects from a table of named cases. The slow tier runs them all, CI runs the cases in inCI, and the quick tier
+// runs only the first case in inCI.
 func Cases[K comparable, V any](t testing.TB, all map[K]V, inCI ...K) map[K]V {
 	some := map[K]V{}
 	for _, name := range ByTier(t, inCI[:1], inCI, inCI) {

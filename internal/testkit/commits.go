@@ -11,7 +11,7 @@ import (
 type CommitError struct {
 	State    string
 	Number   uint16
-	Severity string // of PostgreSQL, or empty
+	Severity string // PostgreSQL's severity, or empty
 	Unknown  bool   // the transaction may have committed
 }
 

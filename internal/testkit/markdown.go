@@ -9,7 +9,7 @@ import (
 // Block is a fenced code block of a Markdown page.
 type Block struct {
 	Heading string // the nearest heading above the block, without its number signs
-	Text    string // without the indentation of the fence; each line ends with a newline
+	Text    string // the block's lines, without the indentation of the fence; each ends with a newline
 	// Start and End delimit Text among the lines of the page, which are numbered from 0.
 	Start, End int
 }

@@ -66,7 +66,7 @@ func Start(t testing.TB, cmd *exec.Cmd) *Process {
 		close(done)
 	}()
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // it may have exited
+		_ = cmd.Process.Kill() // the process may have exited
 		<-done
 		if t.Failed() {
 			t.Logf("output of %s:\n%s", cmd, Tail(p.Output.String()))

@@ -13,7 +13,7 @@ func RejectedCertificate(err error) error {
 	if untrusted, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return untrusted
 	}
-	// Package tls does not export the type of a peer's alert, so only its name tells which it is.
+	// Package tls does not export the type of a peer's alert, so only the alert's text identifies it.
 	alert, ok := errors.AsType[*net.OpError](err)
 	if ok && alert.Op == "remote error" && strings.Contains(alert.Err.Error(), "certificate") {
 		return alert

@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-// UseFlags makes one node run binary with additional flags from its next start. They override those of the cluster.
+// UseFlags makes one node run binary with additional flags from its next start. They override the cluster's flags.
 func (c *Cluster) UseFlags(i int, binary string, flags ...string) {
 	c.t.Helper()
 	script, path := "#!/bin/sh\nexec "+shell.Quote(binary)+` "$@"`, filepath.Join(c.t.TempDir(), "highwater")

@@ -7,9 +7,8 @@ import (
 	"time"
 )
 
-// Compare runs an unguarded and a guarded write in turn, and reports the guarded
-// one's time as a multiple of the other's: x. Both write as many rows; the other figures
-// are for one of them.
+// Compare runs an unguarded and a guarded write in turn, and reports the guarded write's time as a multiple of the
+// unguarded write's, in the metric x. Each write has the given number of rows; the other metrics are for one row.
 func Compare(b *testing.B, rows int, unguarded, guarded func() error) {
 	b.Helper()
 	writes := [2]func() error{unguarded, guarded}
@@ -23,7 +22,7 @@ func Compare(b *testing.B, rows int, unguarded, guarded func() error) {
 		}
 		return took
 	}
-	run() // the first of each makes what the others find
+	run() // an untimed first run creates what the later runs find
 	var without, with time.Duration
 	for b.Loop() {
 		took := run()
@@ -33,11 +32,11 @@ func Compare(b *testing.B, rows int, unguarded, guarded func() error) {
 	Report(b, without, with, b.N*rows)
 }
 
-// Report reports the total times of as many unguarded as guarded rows, as [Compare] does.
+// Report reports the total times of equal numbers of unguarded and guarded rows, as [Compare] does.
 func Report(b *testing.B, without, with time.Duration, rows int) {
 	n := float64(rows)
 	b.ReportMetric(float64(with)/float64(without), "x")
 	b.ReportMetric(float64(without.Microseconds())/n, "free-µs")
 	b.ReportMetric(float64(with.Microseconds())/n, "guarded-µs")
-	b.ReportMetric(0, "ns/op") // it would be the sum of both
+	b.ReportMetric(0, "ns/op") // ns/op would be the sum of both writes
 }

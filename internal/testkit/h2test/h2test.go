@@ -44,7 +44,7 @@ func Refuse(r *http.Request) {
 	panic(http.ErrAbortHandler)
 }
 
-// GoAway is Refuse with a graceful GOAWAY, which names the request before it as the last.
+// GoAway is Refuse with a graceful GOAWAY, which names the previous request as the last.
 func GoAway(r *http.Request) {
 	conn, stream := latest(r)
 	conn.send(goAway, 0, max(stream, 2)-2, noError)

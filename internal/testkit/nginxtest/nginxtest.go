@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-// Start balances the http endpoints, and returns the one that replaces them.
+// Start runs nginx in front of the http endpoints, and returns the endpoint that replaces them.
 func Start(t testing.TB, endpoints ...string) string {
 	t.Helper()
 	program, err := exec.LookPath("nginx")
@@ -37,7 +37,7 @@ func Start(t testing.TB, endpoints ...string) string {
 	cmd.Dir = t.TempDir()
 	testkit.Must(t, os.WriteFile(filepath.Join(cmd.Dir, "nginx.conf"), config.Bytes(), 0o600))
 	p := testkit.Start(t, cmd)
-	t.Cleanup(func() { // SIGKILL would leave its workers running
+	t.Cleanup(func() { // SIGKILL would leave nginx's workers running
 		p.Signal(t, syscall.SIGTERM)
 		p.Wait(t)
 	})

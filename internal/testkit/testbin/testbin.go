@@ -108,8 +108,8 @@ func released(commit string) (string, error) {
 	})
 }
 
-// unpack returns the directory under parent that holds a commit's source. scripts/apidiff uses the same one, so that
-// Go compiles a release once for both.
+// unpack returns the directory under parent that holds a commit's source. scripts/apidiff uses the same directory, so
+// that Go compiles a release once for both.
 func unpack(commit, parent string) (string, error) {
 	root := testkit.Path(".")
 	hash, err := run("git", "-C", root, "rev-parse", "--verify", commit+"^{commit}")
