@@ -27,7 +27,7 @@ const AttemptTimeout = 16 * time.Second
 // and records the result. It is not safe for concurrent use.
 type Caller struct {
 	Name    string
-	Timeout time.Duration // beyond a request's wait; AttemptTimeout if zero
+	Timeout time.Duration // the time allowed beyond a request's wait; AttemptTimeout if zero
 
 	history *History
 	http    *http.Client
@@ -81,7 +81,7 @@ func (c *Caller) Ask(ctx context.Context, endpoint string, r Record) Record {
 	return c.send(ctx, endpoint, r)
 }
 
-// Renew renews a lease. A TTL of zero keeps the current one.
+// Renew renews a lease. A TTL of zero keeps the current TTL.
 func (c *Caller) Renew(ctx context.Context, endpoint, resource string, token lease.Token, ttl time.Duration) Record {
 	return c.send(ctx, endpoint, Record{Op: OpRenew, Name: resource, Token: token, TTLMs: ttl.Milliseconds()})
 }

@@ -16,11 +16,11 @@ import (
 type reply struct {
 	contentType string
 	body        []byte
-	namesNode   bool // it has the header Highwater-Node, which a node sends with every response
+	namesNode   bool // the response has the header Highwater-Node, which a node sends with every response
 }
 
 // fromProxy reports whether something in front of the nodes wrote a response. A proxy may also remove a node's headers,
-// so one that has the form of a node's success or problem counts as the node's.
+// so a response that has the form of a node's success or problem counts as the node's.
 func (got reply) fromProxy(status int) bool {
 	if got.namesNode {
 		return false
@@ -125,7 +125,7 @@ func readGrant(r *Record, a responseBody) (valid bool) {
 		leases = []responseBody{a}
 	}
 	names := r.Names()
-	if r.Limit > 0 { // Check verifies that it is a slot of the pool
+	if r.Limit > 0 { // Check verifies that the resource is a slot of the pool
 		r.Granted, names = a.Resource, []string{a.Resource}
 	}
 	for i, l := range leases {

@@ -19,16 +19,17 @@ import (
 type existing struct {
 	client *client.Client
 	prefix string
-	// leases and sessions report whether the run creates those, and sequences has the names that it may have created.
+	// leases and sessions report whether the run creates leases and sessions, and sequences has the names that it may
+	// have created.
 	leases, sessions bool
 	sequences        []string
 	// unhealthy is the number of members that were not healthy voters before the first fault, or -1 if the cluster's
-	// status is not available. No command has to repair those.
+	// status is not available. No command has to repair those members.
 	unhealthy int
 	sent      int
 }
 
-// requestTime is how long that client retries a request.
+// requestTime is how long the client of an existing cluster retries a request.
 const requestTime = 10 * time.Second
 
 func connect(load Load) (*existing, error) {

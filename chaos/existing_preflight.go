@@ -34,7 +34,7 @@ func named(name string) func(workload) bool { return func(w workload) bool { ret
 
 var leaseProbe = probe{"acquire a lease", "lease", produces(OpAcquire, OpHold, OpEvent), (*existing).tryLease}
 
-// probes ends with the sequence, so that a run which is refused leaves none behind.
+// probes ends with the sequence probe, so that a run which is refused leaves no sequence behind.
 var probes = []probe{
 	leaseProbe,
 	{"read a queue", "lease", produces(OpQueue), (*existing).tryQueue},
@@ -56,7 +56,7 @@ func (r *run) preflight(ctx context.Context, load *Load) error {
 			continue
 		}
 		err := p.try(e, ctx)
-		if p.permission == "operate" && len(r.Workloads) == 0 && isForbidden(err) { // it is optional by default
+		if p.permission == "operate" && len(r.Workloads) == 0 && isForbidden(err) { // the workload revocations is optional by default
 			r.warn("the workload revocations did not run, because the API key lacks the permission operate:" + namespace)
 			load.Workloads = slices.DeleteFunc(Workloads(), func(name string) bool { return name == "revocations" })
 		} else if err != nil {
@@ -75,7 +75,8 @@ func (r *run) preflight(ctx context.Context, load *Load) error {
 	return r.preflightCommands(ctx, load)
 }
 
-// preflightCommands checks that the effect of a command can be measured. Only a tolerated one depends on that.
+// preflightCommands checks that the effect of a command can be measured. Only a tolerated command depends on the
+// measurement.
 func (r *run) preflightCommands(ctx context.Context, load *Load) error {
 	e := r.existing
 	if !e.leases {

@@ -31,11 +31,11 @@ type fault struct {
 	available func(ClusterConfig) bool
 	// tolerated means that a connected quorum remains, so no managed lease may be lost.
 	tolerated bool
-	// alone means that no other fault may overlap it.
+	// alone means that no other fault may overlap this fault.
 	alone bool
 }
 
-// faults lists all kinds. A seed's schedule depends on their order, so add new ones at the end.
+// faults lists all kinds. A seed's schedule depends on their order, so add new kinds at the end.
 var faults = []fault{
 	{kind: "kill_leader", target: processes, inject: episode.killLeader, tolerated: true},
 	{kind: "kill_follower", target: processes, inject: episode.killFollower, tolerated: true},

@@ -80,7 +80,7 @@ func transferAndOutlast(ctx context.Context, c *client.Client, to string) string
 	return result
 }
 
-// restore takes a backup, and restores one that was taken earlier.
+// restore takes a backup, and restores a random one of the latest backups.
 func (e episode) restore(ctx context.Context) (string, error) {
 	c, err := e.client(-1)
 	if err != nil {

@@ -28,7 +28,7 @@ func commandFault(repairCtx context.Context, dir, command string, tolerated bool
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return "", err
 		}
-		// A process that the command leaves running inherits this. A pipe would break when the run exits.
+		// A process that the command leaves running inherits this file. A pipe would break when the run exits.
 		output, err := os.CreateTemp(dir, time.Now().Format("150405-*.log"))
 		if err != nil {
 			return "", err
@@ -69,14 +69,14 @@ func terminateForeground(shell int, input *os.File) error {
 	if err != nil || len(inputs) == 0 {
 		return syscall.Kill(-shell, syscall.SIGTERM)
 	}
-	err = syscall.Kill(shell, syscall.SIGTERM) // first, so that it does not continue with its next command
+	err = syscall.Kill(shell, syscall.SIGTERM) // the shell first, so that it does not continue with its next command
 	for _, path := range inputs {
 		pid, _ := strconv.Atoi(strings.Split(path, "/")[2])
 		if group, err := syscall.Getpgid(pid); err != nil || group != shell || pid == shell {
 			continue
 		}
 		if theirs, err := os.Stat(path); err == nil && os.SameFile(ours, theirs) {
-			_ = syscall.Kill(pid, syscall.SIGTERM) // it may have exited
+			_ = syscall.Kill(pid, syscall.SIGTERM) // the process may have exited
 		}
 	}
 	return err

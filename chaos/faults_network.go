@@ -11,7 +11,8 @@ import (
 	"github.com/highwater/highwater/internal/launcher"
 )
 
-// healLater heals the network when the fault has lasted long enough. It returns err, the result of breaking it.
+// healLater heals the network when the fault has lasted long enough. It also returns err, the result of breaking the
+// network.
 func (e episode) healLater(ctx context.Context, err error) error {
 	e.linger(ctx)
 	return errors.Join(err, e.cluster.Heal())

@@ -82,7 +82,8 @@ func (e episode) newAddresses(ctx context.Context) (string, error) {
 		i := (first + k) % e.cluster.Size()
 		err := errors.Join(e.stop(i), e.cluster.Move(i), e.cluster.Start(i))
 		if err == nil {
-			// A restarting node knows only the addresses in its log, so this one must be stored before the next.
+			// A restarting node knows only the addresses in its log, so this node's address must be stored before the next
+			// node moves.
 			err = e.retry(func() error { return launcher.Healthy(e.repairCtx, e.cluster) })
 		}
 		if err != nil {
@@ -92,7 +93,7 @@ func (e episode) newAddresses(ctx context.Context) (string, error) {
 	return "all", nil
 }
 
-// replaceNode removes a node, and adds one with the same ID and an empty disk.
+// replaceNode removes a node, and adds a node with the same ID and an empty disk.
 func (e episode) replaceNode(ctx context.Context) (string, error) {
 	i := e.anyNode(ctx)
 	return e.name(i), e.replace(i)

@@ -26,7 +26,7 @@ type Load struct {
 	// TTL is the leases' time to live.
 	TTL time.Duration
 	// Timeout is how long a client waits for a response, in addition to the request's own wait. Zero means
-	// AttemptTimeout. A short one keeps clients busy while a node is paused.
+	// AttemptTimeout. A short timeout keeps clients busy while a node is paused.
 	Timeout time.Duration
 	// Prefix starts every name, so that loads on one cluster do not interfere.
 	Prefix string
@@ -66,7 +66,7 @@ func (l Load) least(in time.Duration) Least {
 		for _, op := range w.ops {
 			least[op] = max(1, int(in/(5*time.Second)))
 			if op == OpHold {
-				least[op] = 1 + int(in/time.Minute) // each lasts for seconds
+				least[op] = 1 + int(in/time.Minute) // each hold lasts for seconds
 			}
 		}
 	}
@@ -174,7 +174,7 @@ func (w *worker) currentEndpoint() string {
 func (w *worker) ttl() int64 { return w.load.TTL.Milliseconds() }
 
 // send starts a request unless ctx is done, and waits for its outcome in any case. The worker moves to the next
-// endpoint after a failure, and occasionally without one.
+// endpoint after a failure, and occasionally without a failure.
 func (w *worker) send(ctx context.Context, request func(ctx context.Context, endpoint string) Record) Record {
 	if ctx.Err() != nil {
 		return Record{Outcome: Refused}

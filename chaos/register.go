@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// registerTable has one row for each resource, with its last writer and the one that it overwrote.
+// registerTable has one row for each resource, with its last writer's token and the token that it overwrote.
 const registerTable = `CREATE TABLE IF NOT EXISTS highwater_chaos
 	(resource TEXT PRIMARY KEY, token BIGINT NOT NULL, version BIGINT NOT NULL, over BIGINT NOT NULL)`
 
@@ -60,7 +60,7 @@ func NewSQLite(ctx context.Context, file string) (*Register, error) {
 	return r, nil
 }
 
-// NewPostgres creates a register in a database, or opens the existing one.
+// NewPostgres creates a register in a database, or opens the existing register.
 func NewPostgres(ctx context.Context, url string) (*Register, error) {
 	config, err := pgx.ParseConfig(url)
 	if err != nil {

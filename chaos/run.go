@@ -38,7 +38,7 @@ type Config struct {
 	Endpoints []string
 	// Commands are shell commands, each of which injects a fault into that cluster and repairs it.
 	Commands []string
-	// Tolerate are like Commands, but no holder may lose its lease because of one.
+	// Tolerate are like Commands, but no holder may lose its lease because of such a command.
 	Tolerate []string
 
 	Clients int // sixteen if zero
@@ -73,7 +73,7 @@ type run struct {
 	Config
 	history  *History
 	injector *injector // nil with an existing cluster
-	existing *existing // nil otherwise
+	existing *existing // nil with the run's own cluster
 	// guardedPostgres reports that the register's table exists.
 	guardedPostgres bool
 	// faultCtx is cancelled when Duration has passed, and repairCtx repairTime or commandTime later.

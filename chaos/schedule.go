@@ -26,7 +26,7 @@ func (r *run) injectFaults() {
 	for n := uint64(1); r.faultCtx.Err() == nil; n++ {
 		pause(r.faultCtx, time.Duration(random.IntN(800))*time.Millisecond)
 		if len(r.Tolerate) > 0 {
-			pause(r.faultCtx, holdTTL*2/3) // the check availability excuses a loss if two faults are closer than this
+			pause(r.faultCtx, holdTTL*2/3) // the availability check excuses a loss if two faults are closer than this pause
 		}
 		if len(kinds) == 0 || r.faultCtx.Err() != nil {
 			continue
@@ -118,8 +118,8 @@ func (r *run) noteOvertime(why string) (finished func()) {
 	}
 }
 
-// returnTime is the least that a node gets to return after a command, in a run with Tolerate. A command can leave the
-// repair to a supervisor.
+// returnTime is the least time that a node gets to return after a command, in a run with Tolerate. A command can leave
+// the repair to a supervisor.
 const returnTime = time.Minute
 
 // awaitRecovery waits until the cluster is healthy after a fault, and reports whether it is.
@@ -152,7 +152,8 @@ func (r *run) awaitRecovery(f fault) bool {
 	return err == nil
 }
 
-// awaitOwnCluster is awaitRecovery for the run's own nodes. One that has exited by itself is a violation, and is restarted.
+// awaitOwnCluster is awaitRecovery for the run's own nodes. A node that has exited by itself is a violation, and is
+// restarted.
 func (r *run) awaitOwnCluster() bool {
 	c := r.injector.cluster
 	for i := range c.Size() {
@@ -177,7 +178,7 @@ func (r *run) awaitOwnCluster() bool {
 // awaitGrants waits until the cluster grants a lease, or ctx is done. A healthy cluster pauses its grants after all
 // nodes have restarted, for longer than the time between two faults.
 func (r *run) awaitGrants(ctx context.Context) {
-	caller := NewCaller("recovery", NewHistory()) // its requests must not count as the load's progress
+	caller := NewCaller("recovery", NewHistory()) // a separate history, so that these requests do not count as the load's progress
 	defer caller.Close()
 	for ctx.Err() == nil {
 		name := namespace + caller.unique()

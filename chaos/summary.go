@@ -38,7 +38,8 @@ type Summary struct {
 	// Recoveries has each fault, in the order in which they were repaired.
 	Recoveries []Recovery  `json:"recoveries"`
 	Violations []Violation `json:"violations"`
-	// Inconclusive says why a run without violations did not test its claim. A run has passed only if both are empty.
+	// Inconclusive says why a run without violations did not test its claim. A run has passed only if Violations and
+	// Inconclusive are both empty.
 	Inconclusive []string `json:"inconclusive,omitzero"`
 	// Warnings say what the run did not test or could not finish, and Left what it did not remove. Neither is a violation.
 	Warnings []string   `json:"warnings,omitzero"`
@@ -50,7 +51,7 @@ type Summary struct {
 // Recovery measures the effect of one fault.
 type Recovery struct {
 	Fault string `json:"fault"`
-	AtMS  int64  `json:"at_ms"` // since the run began
+	AtMS  int64  `json:"at_ms"` // when the fault began, counted from the start of the run
 	// OutageMS is the longest time during the fault and the recovery in which no request succeeded.
 	OutageMS int64 `json:"outage_ms"`
 	// RecoveryMS is the time from the repair until all nodes were ready voters.

@@ -63,7 +63,7 @@ func (r *run) orderedOutage(records []Record) (sum time.Duration) {
 	return sum
 }
 
-// failedCommands reports the commands that never succeeded, and those of Tolerate that never ran.
+// failedCommands reports the commands that never succeeded, and the commands of Tolerate that never ran.
 func (r *run) failedCommands(s *Summary, records []Record) (found []Violation) {
 	for _, command := range slices.Concat(r.Commands, r.Tolerate) {
 		tried := slices.IndexFunc(records, func(f Record) bool { return f.Op == OpFault && f.Name == command })

@@ -14,7 +14,7 @@ type workload struct {
 	name string
 	// run is one turn of one of the load's clients, or the whole run of a dedicated client.
 	run func(*worker, context.Context)
-	// ops are the records that it must produce.
+	// ops are the types of record that the workload must produce.
 	ops []Op
 	// dedicated is the number of additional clients that run only this workload.
 	dedicated int
@@ -78,7 +78,7 @@ func (w *worker) hold(ctx context.Context, grant Record) {
 	}
 }
 
-// revocations revokes its own lease or the one that blocks it. A holder continues to use its revoked token.
+// revocations revokes its own lease or the lease that blocks it. A holder continues to use its revoked token.
 func (w *worker) revocations(ctx context.Context) {
 	r := w.acquire(ctx, Record{Name: w.shared("revocations"), TTLMs: w.ttl(), LockDelayMs: 200 * w.random.Int64N(2)})
 	if token := cmp.Or(r.Token, r.HeldToken); token != 0 {
@@ -107,8 +107,9 @@ func (w *worker) queues(ctx context.Context) {
 // poolLevel is the feature level that has pools and minimum holds.
 const poolLevel = 3
 
-// pools competes for the slots of one pool. Clients disagree about its limit, some ask for a slot by name, and some
-// set a minimum hold. It does nothing until the cluster supports these, so a load can span an upgrade.
+// pools competes for the slots of one pool. Clients disagree about its limit, some ask for a slot by name, and some set
+// a minimum hold. The workload does nothing until the cluster supports pools and minimum holds, so a load can span an
+// upgrade.
 func (w *worker) pools(ctx context.Context) {
 	if !w.supports(ctx, poolLevel) {
 		pause(ctx, failureDelay)
@@ -188,7 +189,7 @@ func (w *worker) groups(ctx context.Context) {
 	}
 }
 
-// batches sends several requests in one.
+// batches sends several operations in one request.
 func (w *worker) batches(ctx context.Context) {
 	var got []Record
 	batch := func(all ...Record) {
