@@ -1,5 +1,5 @@
 // Package testkit has what the Go tests of this repository share: tiers, polling, ports, child processes and the code
-// blocks of Markdown pages. It depends on the standard library alone, so the tests of any package can import it.
+// blocks of Markdown pages. It depends on no library outside this module, so the tests of any package can import it.
 //
 // The packages below it have larger dependencies:
 //

@@ -19,6 +19,7 @@ func TestPackagesCarryTheSameNumber(t *testing.T) {
 		{"clients/python/pyproject.toml", `(?m)^version = "(.*)"`},
 		{"clients/typescript/package.json", `(?m)^  "version": "(.*)"`},
 		{"clients/typescript/README.md", `highwater-(\d\S*)\.tgz`},
+		{"docs/deploy.md", `docker push REGISTRY/highwater:v(\S+)`},
 		{"clients/java/spring.md", `<version>(.*)</version>`},
 		{"clients/java/README.md", `highwater-jdbc</artifactId>\s*<version>(.*)</version>`},
 	} {
