@@ -16,6 +16,7 @@ import (
 
 	"github.com/highwater/highwater/httpapi/auth"
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // realNode is a process that serves the console.
@@ -70,6 +71,12 @@ func (n *realNode) kill() {
 }
 
 func (n *realNode) url(path string) string { return "http://" + n.addr + "/" + path }
+
+// run returns the output of a highwater command that must succeed.
+func (n *realNode) run(args ...string) string {
+	n.t.Helper()
+	return testbin.Run(n.t, []string{"HIGHWATER_ENDPOINTS=" + n.url("")}, append([]string{n.command[0]}, args...)...)
+}
 
 // acquire takes a lease for an hour. path follows /v1/leases, and more holds further JSON fields, each after a comma.
 func (n *realNode) acquire(path, holder, more string) {

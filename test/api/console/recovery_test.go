@@ -35,38 +35,19 @@ func TestConsoleExplainsARestore(t *testing.T) {
 	t.Parallel()
 	b := newBrowser(t)
 	n := startNodes(t, []string{testbin.Current(t)})[0]
-	run := func(args ...string) string {
-		return testkit.Run(t, exec.Command(n.command[0], append(args, "--endpoints", n.url(""))...))
-	}
 	n.acquire("/job", "worker", "")
 	n.acquire("/job/.done/today", "worker", "")
 	for i := range 60 {
 		b.check(postUntilAccepted(t.Context(), n.url(fmt.Sprint("v1/sequences/automatic/", i)), "", fmt.Sprint(i), "{}"))
 	}
-	run("sequence", "start", "orders", "1000")
+	n.run("sequence", "start", "orders", "1000")
 	backup := filepath.Join(t.TempDir(), "backup")
-	run("snapshot", "save", backup)
+	n.run("snapshot", "save", backup)
 	n = startNodes(t, []string{testbin.Current(t)})[0]                                        // it knows the lease only from the backup
 	b.check(postUntilAccepted(t.Context(), n.url("v1/sequences/automatic/0"), "", "0", "{}")) // waits for its floor
-	run("snapshot", "restore", backup, "--yes", "--other-cluster")
+	n.run("snapshot", "restore", backup, "--yes", "--other-cluster")
 
-	b.open(n.url("#resource=job"))
-	b.see("#history", "ended by a restore")
-	b.until(`$('#timeline a').title === 'worker: token 1, ended by a restore'`)
-	b.see("#history [data-label='Held for']", "–")
-	b.click("#history tbody tr:last-child [data-label=Token] a")
-	b.see("#grant", "state ended by a restore")
-	b.miss("#grant", "ended at")
-	if got := run("token", "1"); !strings.Contains(got, ", ended by a restore") {
-		t.Errorf("highwater token printed %q, want an end without a time", got)
-	}
-	if got := run("token", "1", "--json"); strings.Contains(got, "ended_at") {
-		t.Errorf("highwater token --json printed %q, want no ended_at", got)
-	}
-	b.open(n.url("#resource=job/.done/today"))
-	b.see("#lease", "has no record, because a restore ended the record that was left by worker")
-	b.click("[data-tab=events]")
-	b.see("#events", "A restore or a recovery has discarded all events")
+	checkLeasesThatWereNotKept(b, n)
 	b.checkAccessible("events after a restore")
 
 	b.click("[data-tab=overview]")
@@ -76,6 +57,27 @@ func TestConsoleExplainsARestore(t *testing.T) {
 	b.checkAccessible("only frozen sequences")
 	b.click("#only-frozen a")
 	b.until(`$('#sequences tbody').rows.length === 25`)
+}
+
+// checkLeasesThatWereNotKept checks the views of a backup's leases on job and job/.done/today, whose ends are unknown.
+func checkLeasesThatWereNotKept(b *browser, n *realNode) {
+	b.open(n.url("#resource=job"))
+	b.see("#history", "ended by a restore")
+	b.until(`$('#timeline a').title === 'worker: token 1, ended by a restore'`)
+	b.see("#history [data-label='Held for']", "–")
+	b.click("#history tbody tr:last-child [data-label=Token] a")
+	b.see("#grant", "state ended by a restore")
+	b.miss("#grant", "ended at")
+	if got := n.run("token", "1"); !strings.Contains(got, ", ended by a restore") {
+		b.t.Errorf("highwater token printed %q, want an end without a time", got)
+	}
+	if got := n.run("token", "1", "--json"); strings.Contains(got, "ended_at") {
+		b.t.Errorf("highwater token --json printed %q, want no ended_at", got)
+	}
+	b.open(n.url("#resource=job/.done/today"))
+	b.see("#lease", "has no record, because a restore ended the record that was left by worker")
+	b.click("[data-tab=events]")
+	b.see("#events", "A restore or a recovery has discarded all events")
 }
 
 // TestConsoleAnswersAnOperator runs the next two cases.
