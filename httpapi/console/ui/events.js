@@ -13,9 +13,9 @@ const happening = ({ event, resource, reason }) =>
   outcome(event) + (recordOf({ resource }) ? ' (record of a finished run)' : '') + (reason ? `: ${reason}` : '');
 
 // explainEmpty says why the list has no event.
-async function explainEmpty(signal) {
+async function explainEmpty(prefix, signal) {
   const { body } = await read('v1/inspect/overview', signal);
-  return `No event in the last ${count(entriesBack)} log entries.`
+  return `No event${prefix && ` for the prefix ${prefix}`} in the last ${count(entriesBack)} log entries.`
     + (body.events_begin_at_restore ? ' A restore or a recovery has discarded all events from before it.' : '');
 }
 
@@ -34,7 +34,8 @@ export const follow = (prefix) => {
     let response;
     try {
       const headers = last ? { 'Last-Event-ID': last } : {};
-      response = await request(narrowed ?? path, { signal: AbortSignal.any([signal, silent.signal]), headers });
+      response = await request(narrowed ? url('events', { prefix: narrowed }) : path,
+        { signal: AbortSignal.any([signal, silent.signal]), headers });
     } catch (error) {
       if (error.status !== 410) {
         if (narrowed) throw error;
@@ -43,7 +44,7 @@ export const follow = (prefix) => {
           section.classList.add('undecided');
           return 3600 * second;
         }
-        narrowed = url('events', { prefix: only });
+        narrowed = only;
         return 0;
       }
       // Start again at the oldest retained event. If that is gone too, events arrive fast enough to fill the list.
@@ -75,7 +76,7 @@ export const follow = (prefix) => {
       }
       recent = recent.slice(-maxRows);
       if (last) tooOld = false;
-      setText($('no-events'), recent.length ? '' : whyEmpty ??= await explainEmpty(signal));
+      setText($('no-events'), recent.length ? '' : whyEmpty ??= await explainEmpty(narrowed ?? prefix, signal));
       section.dataset.seen = utc();
       report(section, '');
       const events = recent.map(({ data, ...fields }) => ({ ...JSON.parse(data), ...fields })).reverse();

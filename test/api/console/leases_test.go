@@ -16,6 +16,7 @@ func TestConsoleDescribesLeasesTruthfully(t *testing.T) {
 	node := startNodes(t, []string{testbin.Current(t)})[0]
 	for name, check := range map[string]func(*browser, *realNode){
 		"links drop filters":               linksDropFilters,
+		"empty events name their prefix":   emptyEventsNameTheirPrefix,
 		"metadata keeps its digits":        metadataKeepsItsDigits,
 		"a lock delay is shown":            lockDelayIsShown,
 		"a revocation names all that end":  revocationNamesAllThatEnd,
@@ -60,6 +61,12 @@ func linksDropFilters(b *browser, n *realNode) {
 	b.until(`$('#prefix').value === 'orders/'`)
 	b.click("[data-tab=leases]")
 	b.see("#leases", "reports/1")
+}
+
+func emptyEventsNameTheirPrefix(b *browser, n *realNode) {
+	n.acquire("/busy/1", "worker", "")
+	b.open(n.url("#tab=events&prefix=quiet/"))
+	b.see("#events", "No event for the prefix quiet/ in the last")
 }
 
 func metadataKeepsItsDigits(b *browser, n *realNode) {
