@@ -24,7 +24,7 @@ func unavailable(detail string) *lease.Error {
 	return &lease.Error{Code: lease.CodeNoLeader, Detail: detail, Applied: lease.AppliedNo, RetryAfter: time.Second}
 }
 
-// refuse returns the error for an administrative request that is unsafe now, with its remedy.
+// refuse returns the error for an administrative request that is unsafe now. procedure is the remedy.
 func refuse(detail, procedure string) *lease.Error {
 	return &lease.Error{Code: lease.CodeRefused, Detail: detail, Procedure: procedure}
 }

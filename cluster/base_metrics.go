@@ -17,8 +17,8 @@ type metrics struct {
 	commits   prometheus.Histogram
 	requests  prometheus.Histogram
 	waits     prometheus.Histogram
-	// lastBackup is not stored. A failed write would stop the node, and a backup is the way to rescue the state of
-	// one whose disk has failed.
+	// lastBackup is not stored. A failed write would stop the node, and a backup is the way to rescue the state of a
+	// node whose disk has failed.
 	lastBackup prometheus.Gauge
 }
 

@@ -21,8 +21,10 @@ const logInterval = 10 * time.Second
 // baseLayer holds what every part of a node uses.
 type baseLayer struct {
 	*lifecycle
-	cfg          Config
-	predecessors []string    // the IDs of the clusters that this one replaces, besides those in the stored identity
+	cfg Config
+	// predecessors has the IDs of the clusters that this cluster replaces, besides those in the stored
+	// identity.
+	predecessors []string
 	initial      member.List // --initial-cluster
 	serverID     raft.ServerID
 	metrics      metrics
@@ -37,7 +39,7 @@ type baseLayer struct {
 	machine      *fsm.Machine
 	stateChanged task.Broadcast
 	raft         atomic.Pointer[raft.Raft] // nil until the node belongs to a cluster
-	transport    *raftnet.Transport        // set before raft
+	transport    *raftnet.Transport        // set before the field raft
 }
 
 const (

@@ -9,11 +9,12 @@ import (
 	"github.com/highwater/highwater/internal/hint"
 )
 
-// No node can tell a rehearsal from a rebuild whose old cluster was only cut off. So the operator says which it is, with
-// Config.Replaces on every node. That is never stored, because a rehearsal's data directory must be harmless under
-// production's settings.
+// No node can tell a rehearsal of a rebuild from a real rebuild whose old cluster was only cut off. So the operator
+// says which it is, with Config.Replaces on every node. That setting is never stored, because a rehearsal's data
+// directory must be harmless under production's settings.
 
-// loadPredecessors refuses a node of a cluster that its own settings call replaced.
+// loadPredecessors collects the IDs of the clusters that this cluster replaces. It fails if Config.Replaces names the
+// node's own cluster.
 func (n *baseLayer) loadPredecessors() error {
 	if own := n.store.Identity().ClusterID; slices.Contains(n.cfg.Replaces, own) {
 		return hint.With(fmt.Errorf("--replaces: names %s, the cluster of the data in %s", own, n.cfg.DataDir),
@@ -23,7 +24,8 @@ func (n *baseLayer) loadPredecessors() error {
 	return nil
 }
 
-// identity is the stored one, with every cluster that this one replaces. A node replaces none until it has a cluster.
+// identity returns the stored identity, extended by every cluster that this cluster replaces. A node replaces none
+// until it has a cluster.
 func (n *baseLayer) identity() member.Identity {
 	id := n.store.Identity()
 	if len(n.predecessors) > 0 && id.ClusterID != "" && !slices.Contains(n.predecessors, id.ClusterID) {

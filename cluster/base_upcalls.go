@@ -13,7 +13,7 @@ type upcalls struct {
 
 	// From lead:
 	repliesTo    func(node string) *replies // nil if that follower is not connected
-	whileLeading func(*proposer)            // runs beside each established proposer
+	whileLeading func(*proposer)            // runs concurrently with each established proposer
 
 	// From route:
 	serveMembers func(*call) // executes a callMembers on the leader

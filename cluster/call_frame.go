@@ -18,8 +18,8 @@ import (
 const (
 	fullFrame    = 1 << 20          // at this size, the rest waits for the next frame
 	maxFrame     = 16 << 20         // leaves room for the largest response
-	frameTimeout = 10 * time.Second // for writing one frame
-	maxSent      = 200_000          // outstanding requests on one connection
+	frameTimeout = 10 * time.Second // the time limit for writing one frame
+	maxSent      = 200_000          // the limit on outstanding requests on one connection
 )
 
 // noticeID marks an outcome that no request asked for: the ID of a settled wait, then its result. Request IDs start

@@ -11,13 +11,14 @@ import (
 )
 
 const (
-	// maxEntry is the size of commands at which an entry is full. The command that crosses it still fits.
+	// maxEntry is the size of commands at which an entry is full. The command that crosses the limit is still included.
 	maxEntry = 1 << 20
 	// maxQueued limits the total weight of queued calls.
 	maxQueued = 64 << 20
-	// maxSmallCall is the size up to which a call may use as much again, so that large batches cannot keep it out.
+	// maxSmallCall is the size up to which a call may fill the queue to twice maxQueued, so that large batches cannot
+	// keep small calls out.
 	maxSmallCall = 32 << 10
-	// urgentReserve is the weight beyond that which only renewals and releases may use.
+	// urgentReserve is the weight beyond twice maxQueued that only renewals and releases may use.
 	urgentReserve = 8 << 20
 )
 
@@ -34,10 +35,10 @@ type callQueue struct {
 	mu        sync.Mutex
 	closed    bool
 	ready     []*call
-	held      []*call // grants, while granting is false
+	held      []*call // calls that grant, set aside while granting is false
 	granting  bool
-	weight    int                // of ready and held
-	withdrawn map[forwarded]bool // since the last take
+	weight    int                // the total weight of ready and held
+	withdrawn map[forwarded]bool // the calls withdrawn since the last take
 }
 
 // forwarded identifies a follower's call.
@@ -53,8 +54,8 @@ func (q *callQueue) withdraw(f forwarded) {
 	q.withdrawn[f] = true
 }
 
-// urgentFirst moves urgent calls to the front, unless all calls fit into room. They get at most half of it out of turn,
-// so that nothing starves.
+// urgentFirst moves urgent calls to the front, unless all calls fit into room. Urgent calls get at most half of room
+// out of turn, so that nothing starves.
 func urgentFirst(calls []*call, room int) {
 	size := 0
 	if !slices.ContainsFunc(calls, func(c *call) bool { size += len(c.data); return size >= room }) {

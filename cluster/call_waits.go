@@ -15,7 +15,7 @@ import (
 // waits tracks the queued requests whose clients are connected to this node. Every node applies every entry,
 // so it finds their results even if the leader's notice is lost.
 type waits struct {
-	// unready fires every round once the node has been unready for unreadyRounds.
+	// unready fires in every round of claims once the node has been unready for unreadyRounds.
 	unready   task.Broadcast
 	draining  chan struct{} // closed by drain
 	drainOnce sync.Once
@@ -27,8 +27,8 @@ type waits struct {
 type wait struct {
 	id     lease.RequestID
 	ended  chan fsm.Result // buffered
-	queued atomic.Bool     // the state machine has queued it
-	// confirmed is the token that a confirmed leader has granted it, if this node has heard of one.
+	queued atomic.Bool     // the state machine has queued the request
+	// confirmed is the token that a confirmed leader has granted to the request, if this node has heard of one.
 	confirmed task.Value[lease.Token]
 }
 

@@ -6,8 +6,8 @@
 // # Layers
 //
 // A file's name gives its layer. Each layer uses only itself and those listed before it, which a test enforces. From
-// base to member, each has a struct that embeds the previous one. A part of the node holds the earliest that it needs,
-// and its few calls to later layers are listed in the struct upcalls.
+// base to member, each layer has a struct that embeds the previous layer's. A part of the node refers to the earliest
+// layer that it needs, and the few calls to later layers are listed in the struct upcalls.
 //
 //	call_*    One attempt of a request, and its frames, queues and waits
 //	base_*    Configuration, errors, goroutines, and the handles of storage, network and Raft
@@ -50,8 +50,8 @@
 //
 // # Divergence
 //
-// Nodes compare digests of their states. One that a majority contradicts stops serving (safety_divergence.go), and a leader
-// serves only while a quorum has confirmed its digest (lead_confirm.go) and it makes progress (lead_term.go).
+// Nodes compare digests of their states. A node that a majority contradicts stops serving (safety_divergence.go), and a
+// leader serves only while a quorum has confirmed its digest (lead_confirm.go) and it makes progress (lead_term.go).
 //
 // The internal packages hold storage, peer networking, the Raft transport and bootstrap. See
 // docs/internals/architecture.md.

@@ -28,11 +28,11 @@ const (
 
 // claims is the leader's record of claimed waits.
 type claims struct {
-	unclaimed atomic.Pointer[map[lease.RequestID]bool] // found by the last sweep
+	unclaimed atomic.Pointer[map[lease.RequestID]bool] // the waits that the last sweep found unclaimed
 
 	mu    sync.Mutex
 	round int
-	seen  map[lease.RequestID]int // the round in which it was last claimed or first seen
+	seen  map[lease.RequestID]int // the round in which each wait was last claimed or first seen
 }
 
 func (c *claims) record(data []byte) {
@@ -66,7 +66,7 @@ func (c *claims) missed(waiting []fsm.Request, own []lease.RequestID) (ids []lea
 	return ids
 }
 
-// sweepUnclaimed finds unclaimed waiters for the proposer to abandon, until it stops.
+// sweepUnclaimed finds unclaimed waiters for the proposer to abandon, until the proposer stops.
 func (p *proposer) sweepUnclaimed() {
 	n := p.node
 	for p.pause(claimInterval) {
@@ -85,8 +85,8 @@ func (p *proposer) sweepUnclaimed() {
 	}
 }
 
-// isOrphan reports whether a waiter's node was removed, and no retry can take over its position. It gets no grace,
-// because a grant would reach nobody, and block the queue for a whole TTL.
+// isOrphan reports whether a waiter's node was removed, and no retry can take over its position. An orphan gets no
+// grace period, because a grant would reach nobody, and block the queue for a whole TTL.
 func isOrphan(w fsm.Request, members member.List) bool {
 	_, isMember := members.Find(w.Node)
 	return !isMember && !w.Keyed

@@ -13,13 +13,14 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// confirm waits until a quorum of the voters, counting this node, has its digest at index or later. confirmed is false
-// if the proposer stops first. If askTrust is set, trusted reports whether such a quorum is also trusted; see
-// lead_floor.go.
+// confirm waits until a quorum of the voters, counting this node, agrees with this node's digest at index or later.
+// confirmed is false if the proposer stops first. If askTrust is set, trusted reports whether such a quorum is also
+// trusted; see lead_floor.go.
 func (p *proposer) confirm(index uint64, askTrust bool) (confirmed, trusted bool) {
 	n := p.node
 	if voters := n.members().Voters(); len(voters) > 1 {
-		// Followers learn of a commit with the next entry. This one has no effect, and saves waiting for commitTimeout.
+		// Followers learn of a commit with the next entry. The entry committed here has no effect, and saves waiting
+		// for commitTimeout.
 		if applied, err := p.commitLead(); err != nil || applied.Term != p.term {
 			return false, false
 		}
@@ -39,8 +40,8 @@ func (p *proposer) confirm(index uint64, askTrust bool) (confirmed, trusted bool
 	return false, false
 }
 
-// silentVoterWait is how long a confirmed leader waits for the trust of voters that seem to be down. One that responds to
-// polls may be far away, and gets the Raft timeout.
+// silentVoterWait is how long a confirmed leader waits for the trust of voters that seem to be down. A voter that
+// responds to polls may be far away, and gets the Raft timeout.
 const silentVoterWait = DefaultRaftTimeout
 
 // poll is one attempt of confirm.
@@ -60,7 +61,7 @@ func (p *proposer) poll(voters member.List, index uint64, askTrust bool) (confir
 	}
 	var giveUp, checkSilence <-chan time.Time
 	for agreed < needed || askTrust && trustedVoters < needed && trustedVoters+len(pending) >= needed {
-		if agreed >= needed && giveUp == nil { // the rest can only save a pause
+		if agreed >= needed && giveUp == nil { // the remaining voters can only spare the pause of a floor advance
 			giveUp, checkSilence = time.After(n.cfg.RaftTimeout), time.Tick(silentVoterWait)
 		}
 		select {
@@ -85,11 +86,12 @@ func (p *proposer) poll(voters member.List, index uint64, askTrust bool) (confir
 // agreement says that a member has reported this node's digest.
 type agreement struct {
 	node    string
-	trusted bool // isTrusted of that report
+	trusted bool // whether that report shows the member as trusted
 }
 
-// collectAgreement queries members until ctx is done. The channel gets one value for each that reports this node's
-// digest at index or later. Unless needStatus is set, a routine comparison counts too, so that no new connection is needed.
+// collectAgreement queries members until ctx is done. The channel gets one value for each member that reports this
+// node's digest at index or later. Unless needStatus is set, a routine comparison counts too, so that no new connection
+// is needed.
 func (n *leadLayer) collectAgreement(ctx context.Context, members member.List, index uint64, needStatus bool) <-chan agreement {
 	agreed := make(chan agreement, len(members))
 	for _, m := range members {
@@ -114,8 +116,8 @@ func (n *leadLayer) collectAgreement(ctx context.Context, members member.List, i
 	return agreed
 }
 
-// noMajority returns the refusal of a leader that has waited in vain for a confirmation while a voter differs, and
-// otherwise nil.
+// noMajority returns the refusal of a leader that has waited in vain for a confirmation while a voter's digest differs,
+// and otherwise nil.
 func (p *proposer) noMajority() *lease.Error {
 	differing := p.node.divergence.dissenters.Load()
 	if !p.unconfirmed.Load() || len(differing) == 0 {

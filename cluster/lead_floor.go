@@ -11,8 +11,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// A new leader relies on its log only if a majority of the voters has gained trust; see the package comment. One of
-// them stored each committed entry, and all of them accept the leader's log. Otherwise the leader advances the floor.
+// A new leader relies on its log only if a majority of the voters has gained trust; see the package comment. Each
+// committed entry was then stored by one of those voters, and all of them accept the leader's log. Otherwise the leader
+// advances the floor.
 
 // protectInterval is how often a serving leader checks whether the floor must advance.
 const protectInterval = 5 * time.Second
@@ -53,7 +54,7 @@ func (p *proposer) protectTokens() bool {
 }
 
 // keepProtected makes up for an advance that protectTokens could not complete. It also advances the floor of an idle
-// cluster, whose state would otherwise get too old for the next one.
+// cluster, whose state would otherwise get too old for the next advance.
 func (p *proposer) keepProtected() {
 	n := p.node
 	if p.advanceDue {
@@ -112,8 +113,8 @@ func (p *proposer) setFloor() {
 	}
 }
 
-// chooseFloor applies --token-floor. The automatic floor requires a majority of clocks to agree and none to
-// disagree. A delay before it commits is harmless, because any later cluster reads a higher one.
+// chooseFloor applies --token-floor. The automatic floor requires a majority of clocks to agree and none to disagree. A
+// delay before the floor commits is harmless, because any later cluster computes a higher floor.
 func (n *leadLayer) chooseFloor() (fsm.SetFloor, error) {
 	var generation lease.Generation
 	rand.Read(generation[:])

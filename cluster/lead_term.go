@@ -14,9 +14,9 @@ import (
 type leadLayer struct {
 	safetyLayer
 	proposer  atomic.Pointer[proposer] // nil unless this node leads
-	stepDowns atomic.Int32             // after a stall, since it last became an established leader
+	stepDowns atomic.Int32             // step-downs after a stall, since this node was last an established leader
 	appending task.Lock                // held while entries are in flight, and during a leadership transfer
-	transfers atomic.Int32             // how many wait for appending; the window then empties
+	transfers atomic.Int32             // transfers that wait for appending; while any do, the window empties
 	changing  task.Lock                // held for a change of the members, or of a setting that depends on them
 }
 
@@ -56,7 +56,7 @@ func (n *leadLayer) updateProposer(now *leaderView) {
 // verifyInterval is how often an idle leader confirms that it still leads.
 const verifyInterval = 100 * time.Millisecond
 
-// verifyLeadership keeps an idle leader's age low.
+// verifyLeadership keeps the age of an idle leader's state low, by confirming the leadership with heartbeats.
 func (p *proposer) verifyLeadership() {
 	n := p.node
 	for p.pause(verifyInterval) {
@@ -83,10 +83,10 @@ func (p *proposer) watchStall() (done func()) {
 	}
 }
 
-// stepDown lets another node lead, and exits if even that is impossible.
+// stepDown lets another node lead after a stall, and stops this node if even that is impossible.
 //
 // A new term discards the append in flight. So a node that is elected again and still cannot commit waits twice as long
-// each time, or a large entry would never cross a thin link.
+// each time, or a large entry would never cross a slow link.
 func (p *proposer) stepDown() {
 	n := p.node
 	longer := n.stallTimeout() * (1<<min(n.stepDowns.Load(), maxStallDoublings) - 1)

@@ -10,11 +10,11 @@ import (
 	"github.com/highwater/highwater/fsm"
 )
 
-// never is a wait that only an event ends.
+// never is the duration of a wait that only an event should end.
 const never = time.Hour
 
-// window holds a proposer's entries in flight, oldest first. Raft stores them in that order, so their stamps are ordered
-// too. While there are any, it holds Node.appending and times the oldest.
+// window holds a proposer's entries in flight, oldest first. Raft stores them in that order, so their stamps are
+// ordered too. While any entry is in flight, the window holds Node.appending and watches the oldest entry for a stall.
 //
 // The leader waits until the window is empty:
 //   - before a leadership transfer, so that no request's outcome becomes unknown;
@@ -37,7 +37,7 @@ func (w *window) capacity() int {
 	return min(n.transport.Window().Entries, cmp.Or(n.cfg.hooks.window, raftnet.MaxWindow))
 }
 
-// opensIn returns how long the next entry must wait. It is never if an entry has to complete first.
+// opensIn returns how long the next entry must wait. It returns the constant never if an entry has to complete first.
 func (w *window) opensIn(now time.Time) time.Duration {
 	if w.empty() {
 		return 0

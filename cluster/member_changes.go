@@ -62,7 +62,8 @@ func (ms *membership) commit(c raft.Configuration, index uint64) {
 	ms.node.network.DropNonMembers(members)
 }
 
-// noteRemovals records the members that the next configuration lacks. Their removal is younger than the state.
+// noteRemovals records the members that the next configuration lacks. The age of the state bounds how long ago they
+// were removed.
 func (ms *membership) noteRemovals(next member.List) {
 	n := ms.node
 	age := n.freshness.age()
@@ -88,7 +89,7 @@ func (ms *membership) exitRemoved(reason string) {
 	ms.node.fail(hint.With(errors.New(reason), "to add it again, %s", remedy))
 }
 
-// exitReplaced stops a node whose cluster has a successor. Its data may be the newest that there is.
+// exitReplaced stops a node whose cluster has a successor. The node's data may be the newest copy.
 func (ms *membership) exitReplaced(reason string) {
 	ms.removed.Store(true)
 	ms.node.fail(hint.With(errors.New(reason), "keep this node's data; if that cluster is a rehearsal or a mistake, stop it and "+
@@ -238,8 +239,8 @@ func (ms *membership) checkJoiner(ctx context.Context, j Joiner, known bool) err
 	return nil
 }
 
-// checkMoved refuses a new address while the member still advertises its old one there. One of the two
-// processes then runs on a copy of the data directory.
+// checkMoved refuses a member's new address while a process at the old address still claims to be that member. One of
+// the two processes then runs on a copy of the data directory.
 func (ms *membership) checkMoved(ctx context.Context, j Joiner, old string) error {
 	status, err := ms.node.statusAt(ctx, old, joinTimeout)
 	if err == nil && status.ServerID == j.serverID() && status.ClusterAddr == old {
@@ -318,7 +319,7 @@ func (ms *membership) followMoves() {
 			continue
 		}
 		if err := ms.add(n.ctx, Joiner{ID: m.ID, Instance: m.Instance, ClusterAddr: addr}); err != nil {
-			// The member may announce an address only once, so keep it unless the old one works.
+			// The member may announce an address only once, so keep the new address unless the old one works.
 			if ms.isAtConfiguredAddr(m) {
 				n.network.Addresses.Forget(id, addr)
 			}

@@ -32,7 +32,7 @@ import (
 const (
 	// probation is how long a voter must be fit to lead before it gets a handover. Each setback doubles it.
 	probation = 10 * time.Second
-	// The other times are multiples of it, so that tests can shorten them together.
+	// The following times are multiples of probation, so that tests can shorten them together.
 	maxProbationFactor = 360 // an hour
 	provenTenure       = 60  // a node that has led for ten minutes has no setbacks
 	operatorsChoice    = 60  // a leader that an operator chose stays for ten minutes
@@ -47,16 +47,16 @@ type preference struct {
 
 	mu       sync.Mutex
 	records  map[raft.ServerID]voterRecord
-	leader   raft.ServerID // the last known one, or the target of this node's handover
+	leader   raft.ServerID // the last known leader, or the target of this node's handover
 	ledSince time.Time
 }
 
 // voterRecord is what a node has seen of another voter.
 type voterRecord struct {
 	priority int
-	run      string    // of its process
-	fitSince time.Time // zero while it is not fit to lead
-	unfit    string    // why
+	run      string    // the run ID of the voter's process
+	fitSince time.Time // zero while the voter is not fit to lead
+	unfit    string    // why the voter is not fit to lead
 	setbacks int       // consecutive short tenures and failed handovers
 }
 
@@ -64,7 +64,7 @@ func (p *preference) unit() time.Duration { return cmp.Or(p.node.cfg.hooks.proba
 
 func (p *preference) noteChosen() { p.chosenAt.Store(time.Now()) }
 
-// run keeps the records, and hands over while this node leads.
+// run keeps the voters' records up to date and, while this node leads, hands leadership over when that is due.
 func (p *preference) run() {
 	n := p.node
 	ticker := time.NewTicker(p.unit() / 10)
@@ -89,7 +89,7 @@ func (p *preference) run() {
 	}
 }
 
-// lead hands over if that is due, and otherwise records why not.
+// lead hands leadership over if a handover is due, and otherwise records why it is withheld.
 func (p *preference) lead(l *leaderView) {
 	to, due, withheld := p.decide()
 	p.withheld.Store(withheld)
@@ -106,7 +106,8 @@ func (p *preference) lead(l *leaderView) {
 	}
 }
 
-// noteLeader ends the previous leader's tenure, if that is another node.
+// noteLeader records that id leads. If the previous leader was another node, its tenure ends, and counts as a setback
+// if it was short.
 func (p *preference) noteLeader(id raft.ServerID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -148,7 +149,7 @@ func (p *preference) noteFitness() {
 }
 
 // whyUnfit returns "" if a voter could win an election quickly, and then serve all voters that are healthy now. An
-// unhealthy one has no say: if it is quarantined, it polls nobody and reports all others as unreachable.
+// unhealthy voter's report is ignored: if it is quarantined, it polls nobody and reports all others as unreachable.
 func (p *preference) whyUnfit(id string, responding map[string]peer.Status) string {
 	switch s := responding[id]; {
 	case !s.Healthy:
@@ -212,7 +213,8 @@ func (p *preference) decide() (to member.Member, due bool, withheld map[string]p
 	return to, due, withheld
 }
 
-// obstacle returns what keeps a voter from a handover for longest, or zero. The caller holds p.mu.
+// obstacle returns the reason that delays a handover to a voter the longest, or the zero value if there is none. The
+// caller holds p.mu.
 func (p *preference) obstacle(r voterRecord) (w peer.Withheld) {
 	if r.fitSince.IsZero() {
 		return peer.Withheld{Reason: cmp.Or(r.unfit, "it has just led")}
@@ -232,7 +234,7 @@ func (p *preference) obstacle(r voterRecord) (w peer.Withheld) {
 	return w
 }
 
-// handOver makes one attempt, because writes pause during each.
+// handOver tries to transfer leadership to a voter. It makes only one attempt, because writes pause during each.
 func (p *preference) handOver(l *leaderView, to member.Member) {
 	n := p.node
 	// The last poll may predate a crash or a restart.

@@ -17,7 +17,7 @@ import (
 // need not agree.
 type rejoin struct {
 	node    *memberLayer
-	allowed atomic.Bool // until the node is known to be a member; a later removal stops it
+	allowed atomic.Bool // true until the node is known to be a member; a later removal stops the node
 	removed task.Signal
 }
 
@@ -29,7 +29,8 @@ func (r *rejoin) request() bool {
 	return r.allowed.Load()
 }
 
-// run asks for membership at most once.
+// run asks for membership if a peer reports this node's removal before the node is known to be a member. It asks at
+// most once.
 func (r *rejoin) run() {
 	n := r.node
 	defer r.allowed.Store(false)
@@ -46,8 +47,8 @@ func (r *rejoin) run() {
 
 func (r *rejoin) join() {
 	n := r.node
-	// A handshake stops this node if a member knows that it was removed after its start. The first to report the
-	// removal may not know, because it was down or behind.
+	// A handshake stops this node if a member knows that the node was removed after its start. The first member to
+	// report the removal may not know, because it was down or behind.
 	n.locator.ContactAll(n.ctx)
 	if n.ctx.Err() != nil {
 		return

@@ -21,7 +21,8 @@ import (
 // otherwise pass leadership back and forth, so quickly that authority time stalls.
 const selfRemovalDelay = 250 * time.Millisecond
 
-// remove removes a member. It runs on the leader. stillWanted, if set, can veto it after the checks, which take time.
+// remove removes a member. It runs on the leader. stillWanted, if set, can veto the removal after the checks, which
+// take time.
 func (ms *membership) remove(ctx context.Context, id string, stillWanted func() error) error {
 	n := ms.node
 	members, index := n.members(), ms.committed().Index
@@ -29,7 +30,8 @@ func (ms *membership) remove(ctx context.Context, id string, stillWanted func() 
 	if !ok {
 		return noMember("id", id, members)
 	}
-	// This cluster's polls are what keeps the other one stopped, and they end with the removal.
+	// This cluster's polls of the node are what keeps a second cluster there from serving, and the polls end with the
+	// removal.
 	status, err := n.network.Status(ctx, gone.ClusterAddr)
 	if err == nil && member.NodeID(status.ServerID) == id &&
 		status.ClusterID != "" && status.ClusterID != n.store.Identity().ClusterID {
@@ -79,7 +81,8 @@ func (ms *membership) confirmQuorum(ctx context.Context, members member.List, go
 	}
 }
 
-// pollQuorum polls the members, and returns an error unless a quorum remains without gone, and keeps granting.
+// pollQuorum polls the members, and returns an error unless a quorum remains without the member gone, and grants would
+// continue.
 func (ms *membership) pollQuorum(ctx context.Context, members member.List, gone member.Member) error {
 	n, asked := ms.node, time.Now()
 	n.peers.Poll(ctx)
@@ -109,7 +112,7 @@ func (ms *membership) pollQuorum(ctx context.Context, members member.List, gone 
 	return nil
 }
 
-// silence records since when each member has not responded. Every leader starts with an empty one, so that its own
+// silence records since when each member has not responded. Every leader starts with an empty record, so that its own
 // time in a partition never counts against others.
 type silence map[raft.ServerID]time.Time
 
@@ -145,7 +148,7 @@ func (ms *membership) removeDead(ctx context.Context, silent silence) {
 	}
 	n.logger.Warn("removing a dead node", "node", dead.ID, "after", n.cfg.RemoveDeadAfter)
 	stillSilent := func() error {
-		if !dead.Voter { // the quorum check has just polled a voter
+		if !dead.Voter { // for a voter, the quorum check has just polled
 			n.peers.Poll(ctx)
 		}
 		if responds(dead) {

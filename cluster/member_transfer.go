@@ -18,7 +18,7 @@ import (
 const (
 	// transferTimeout bounds TransferLeadership. The target may die and leave the cluster without a leader.
 	transferTimeout = 3 * time.Second
-	// transferTries is the number of attempts. A busy machine can miss the timeouts of one.
+	// transferTries is how many attempts a leadership transfer gets. On a busy machine, a single attempt can time out.
 	transferTries = 3
 
 	seeNodeList = "check the members with highwater node list"
@@ -26,7 +26,7 @@ const (
 
 var errNoSuccessor = refuse("no other node can lead now", seeNodeList)
 
-// initiator says who wants a transfer. Priorities do not undo an operator's for a while.
+// initiator says who wants a leadership transfer. Priorities do not undo an operator's transfer for a while.
 type initiator int
 
 const (
@@ -34,7 +34,7 @@ const (
 	operator
 )
 
-// moveLeader performs a transfer on the leader. raft.ErrNotLeader makes the requester retry with the next one.
+// moveLeader performs a transfer on the leader. raft.ErrNotLeader makes the requester retry with the next leader.
 func (n *memberLayer) moveLeader(ctx context.Context, target string, by initiator) error {
 	l := n.leader.current()
 	if l.self && target == n.cfg.NodeID {
@@ -99,8 +99,8 @@ func (n *memberLayer) transferTarget(ctx context.Context, name string) (member.M
 	return to, nil
 }
 
-// handOver makes one attempt to replace the view l. It pauses the proposer for at most two election timeouts: one for
-// the target to catch up, and one for its election.
+// handOver makes one attempt to transfer leadership, if l is still the current view. It pauses the proposer for at most
+// two election timeouts: one for the target to catch up, and one for its election.
 func (n *memberLayer) handOver(ctx context.Context, l *leaderView, to member.Member, by initiator) error {
 	n.transfers.Add(1)
 	paused := n.appending.Acquire(ctx)
@@ -144,8 +144,8 @@ func (n *memberLayer) unfit(ctx context.Context, m member.Member) (why string) {
 	return why
 }
 
-// successors returns the other voters, best first: the healthy ones, of those the ones that are not paused, then by
-// priority, and then those that have applied the most.
+// successors returns the other voters, best first: healthy before unhealthy, then unpaused before paused, then by
+// priority, and then by applied index.
 func (n *memberLayer) successors() member.List {
 	voters := n.members().Voters().Without(n.cfg.NodeID)
 	rank := make(map[string][]uint64, len(voters))
@@ -171,7 +171,7 @@ func (n *memberLayer) successor() (member.Member, bool) {
 	return voters[0], ok && status.Healthy
 }
 
-// awaitSuccessor waits briefly for a successor, for the same reason as unfit.
+// awaitSuccessor waits briefly for a healthy successor, because a node is unready for a moment after each transfer.
 func (n *memberLayer) awaitSuccessor(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, peer.PollInterval)
 	defer cancel()

@@ -62,7 +62,7 @@ var usageDesc = prometheus.NewDesc("highwater_api_key_usage", "State that belong
 // Describe implements prometheus.Collector.
 func (n *Node) Describe(descs chan<- *prometheus.Desc) {
 	prometheus.DescribeByCollect(n, descs)
-	descs <- usageDesc // it may have no series yet
+	descs <- usageDesc // the metric may have no series yet
 }
 
 // Collect implements prometheus.Collector.

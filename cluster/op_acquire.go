@@ -21,8 +21,8 @@ var errUnconfirmedGrant = errors.New("the leader has not confirmed the grant")
 // Without an idempotency key, the wait is capped at --max-wait. Cancelling ctx immediately gives up the queue
 // position, or an undelivered grant from the queue.
 //
-// With a key, both are kept for a retry for [lease.WaitAgainGrace] after ctx is cancelled, --max-wait passes
-// ([lease.ReasonWaitAgain]) or the node becomes unready. A retry with a zero Wait leaves the queue
+// With a key, the position and the grant are kept for a retry for [lease.WaitAgainGrace] after ctx is cancelled,
+// --max-wait passes ([lease.ReasonWaitAgain]) or the node becomes unready. A retry with a zero Wait leaves the queue
 // immediately, or returns the lease if it has been granted.
 func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease, error) {
 	if err := r.Check(); err != nil {
@@ -51,7 +51,7 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 	// Four facts decide what follows:
 	//
 	//   - Queued: the result comes from a later entry. Otherwise, send has returned it.
-	//   - confirmed: the leader has sent the grant. One that only this node's state shows is verified first.
+	//   - confirmed: the leader has sent the grant. A grant that only this node's state shows is verified first.
 	//   - uncertain: submit has retried after an unknown outcome, so a second attempt may be queued too.
 	//   - keyed: the client can resume the wait. With uncertain, wait-again can then mean that the second attempt has
 	//     the position, which is kept for the client's retry. After any other result, that attempt is abandoned.
@@ -98,8 +98,8 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 	return result.Lease, err
 }
 
-// endedEarly reports whether a waiter was abandoned. The state machine gives it the same error as a wait that has run
-// out, which a client without an idempotency key would not retry.
+// endedEarly reports whether a waiter was abandoned. The state machine gives such a waiter the same error as a wait
+// that has run out, which a client without an idempotency key would not retry.
 func endedEarly(err *lease.Error, c fsm.Acquire) bool {
 	return err.Code == lease.CodeLeaseHeld && err.Waited.Milliseconds() < c.Wait
 }
@@ -182,13 +182,12 @@ func (n *Node) waitAgain(id lease.RequestID, begun time.Time) *lease.Error {
 	}
 	e.Detail = "the request is still queued"
 	e.Procedure = "retry with the same idempotency key within 5 s to keep the queue position"
-	e.Waited = max(e.Waited, time.Since(begun)) // the state's figure is as of its last entry
+	e.Waited = max(e.Waited, time.Since(begun)) // the state's waiting time is as of its last entry
 	return e
 }
 
-// EndWaits responds to all waiting requests before the node stops. Those with an idempotency key keep their
-// position for a retry on another node, and the others leave the queue and fail with [lease.CodeNoLeader].
-// It is idempotent.
+// EndWaits responds to all waiting requests before the node stops. Requests with an idempotency key keep their position
+// for a retry on another node, and the others leave the queue and fail with [lease.CodeNoLeader]. It is idempotent.
 func (n *Node) EndWaits() { n.waits.drain() }
 
 // leaveQueue abandons a wait. That also abandons a concurrent grant, which must not be reported as held.
@@ -240,14 +239,14 @@ func (n *Node) abandonDuplicate(ctx context.Context, how request, id lease.Reque
 	return result, nil
 }
 
-// abandonLater gives up the queue position or grant of a client that has gone. A keyed request first gets
-// time for a retry, which replaces the request ID and so makes this a no-op.
+// abandonLater gives up the queue position or grant of a client that has gone. A keyed request first gets time for a
+// retry, which replaces the request ID and so makes the Abandon a no-op.
 func (n *Node) abandonLater(id lease.RequestID, keyed bool) {
 	started := n.spawn(func() {
 		defer n.waits.remove(id)
 		for rounds := 0; keyed && rounds < unclaimedRounds; {
 			if !n.sleep(claimInterval) {
-				return // the leader removes it as unclaimed
+				return // the leader removes the waiter as unclaimed
 			}
 			if n.leader.current().known() { // no retry can succeed without a leader
 				rounds++

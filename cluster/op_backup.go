@@ -35,13 +35,13 @@ type BackupHeader struct {
 	Index     uint64      `json:"index"`
 	Floor     lease.Token `json:"floor"`
 	LastToken lease.Token `json:"last_token"`
-	Version   string      `json:"version"` // of the program
+	Version   string      `json:"version"` // the release of Highwater that wrote the backup
 }
 
 // BackupContents summarizes the state in a backup.
 type BackupContents struct {
 	Leases, Sessions, Waiters, Sequences, Ended int
-	FeatureLevel                                int // that a cluster needs to restore it
+	FeatureLevel                                int // the feature level that a cluster needs to restore the backup
 	// Frozen lists the sequences with an explicit start, which a restore freezes.
 	Frozen []lease.Sequence
 	// Records and Sum (xxhash64) are from the file's trailer.

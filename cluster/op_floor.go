@@ -8,11 +8,12 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// RaiseFloor makes all new tokens exceed r.AtLeast, and returns when grants have resumed. A floor can never
-// be lowered, so one far above the automatic floor requires r.Force.
+// RaiseFloor makes all new tokens exceed r.AtLeast, and returns when grants have resumed. A floor can never be lowered,
+// so a value far above the automatic floor requires r.Force.
 //
-// Without r.Force, it also vouches for clocks that are too far ahead of the state for a leader to follow them, and
-// raises the floor to them. That restores the protection against a rollback of storage.
+// Without r.Force, if the clocks are too far ahead of the state for a leader to follow them by itself, RaiseFloor
+// trusts them and raises the floor at least to the automatic floor. That restores the protection against a rollback of
+// storage.
 func (n *Node) RaiseFloor(ctx context.Context, r lease.FloorRequest) (lease.Floor, error) {
 	if err := r.Check(); err != nil {
 		return lease.Floor{}, err
@@ -62,7 +63,7 @@ func (n *Node) awaitGranting(ctx context.Context) (lease.Floor, error) {
 	}
 }
 
-// autoFloor returns the current automatic floor, unless this node's clock is unset or another disagrees.
+// autoFloor returns the current automatic floor, unless this node's clock is unset or another node's clock disagrees.
 func (n *Node) autoFloor() (lease.Token, error) {
 	if err := n.readClocks(n.members()).err; err != nil {
 		return 0, err

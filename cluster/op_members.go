@@ -83,8 +83,8 @@ func badNodeID(field, id string) error {
 	return lease.BadRequest(field, "must be 1 to %d letters, digits, '-' or '_', not %q", member.MaxNodeID, id)
 }
 
-// MoveLeader transfers leadership to a member or, if to is empty, to the healthy one with the highest priority, and
-// among those the most current. It can be called on any node, and returns when that node knows the new leader. That
+// MoveLeader transfers leadership to a member or, if to is empty, to the healthy voter with the highest priority, and
+// among equals to the most current. It can be called on any node, and returns when that node knows the new leader. That
 // leader ignores Config.LeaderPriority for ten minutes.
 func (n *Node) MoveLeader(ctx context.Context, to string) error {
 	if to != "" && !member.ValidNodeID(to) {

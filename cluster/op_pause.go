@@ -19,8 +19,8 @@ func (n *Node) CheckPause() error {
 // effect of [Config.Paused].
 func (n *Node) HasStoredPause() bool { return n.store.Paused() }
 
-// ClearStoredPause durably removes that pause, if there is one, and the names that this node has recorded. After an error,
-// the node is still paused.
+// ClearStoredPause durably removes the pause in the data directory, if there is one, and the names of the sequences
+// that this node has recorded during the pause. After an error, the node is still paused.
 func (n *Node) ClearStoredPause() error {
 	if n.paused() {
 		n.refused.forget()
@@ -37,7 +37,8 @@ func (n *Node) NoteRefusedStart(name string) { n.refused.noteStart(name) }
 // NoteRefusedNext is NoteRefusedStart for a request for values.
 func (n *Node) NoteRefusedNext(name string) { n.refused.noteNext(name) }
 
-// GetPause returns what the members that respond have recorded during the pause. It needs no leader.
+// GetPause returns the refused sequences that the responding members have recorded during the pause. It needs no
+// leader.
 func (n *Node) GetPause() lease.Pause {
 	pause := n.refused.report()
 	if len(pause.RefusedStarts)+len(pause.UnknownSequences) == 0 || !n.leader.current().known() {
@@ -46,7 +47,7 @@ func (n *Node) GetPause() lease.Pause {
 	// This node may not have applied a start that the operator has just given.
 	ctx, cancel := context.WithTimeout(n.ctx, peer.PollInterval)
 	defer cancel()
-	_ = n.catchUp(ctx) // an older state only lists more
+	_ = n.catchUp(ctx) // an older state only lists more names
 	names := n.refused.unresolved(peer.RefusedSequences{Starts: pause.RefusedStarts, Unknown: pause.UnknownSequences})
 	pause.RefusedStarts, pause.UnknownSequences = names.Starts, names.Unknown
 	return pause

@@ -43,7 +43,7 @@ func (n *Node) Next(ctx context.Context, r lease.NextRequest) (lease.Range, erro
 	return result.Range, err
 }
 
-// StartSequence sets the next value of a sequence. created is false if it existed and was frozen.
+// StartSequence sets the next value of a sequence. created is false if the sequence existed and was frozen.
 func (n *Node) StartSequence(ctx context.Context, r lease.StartRequest) (_ lease.Sequence, created bool, _ error) {
 	result, err := n.writeValid(ctx, r.Check(), fsm.StartSequence{Sequence: r.Name, Start: r.Start, Key: r.Key, Caller: r.Caller})
 	result.Sequence.Replayed = result.Replayed
@@ -137,7 +137,7 @@ func operation(o lease.Operation) (fsm.Command, error) {
 	return nil, lease.BadRequest("op", "must be acquire, renew, release or next")
 }
 
-// writeValid is write, unless the request's Check has found it invalid.
+// writeValid returns invalid, the result of the request's Check, if that is not nil. Otherwise it calls write.
 func (n *Node) writeValid(ctx context.Context, invalid error, command fsm.Command) (fsm.Result, error) {
 	if invalid != nil {
 		return fsm.Result{}, invalid
@@ -198,7 +198,7 @@ func (n *Node) send(ctx context.Context, r request, encode func([]byte) []byte) 
 	return result, c.uncertain, nil
 }
 
-// settles reports whether the refusal of a request's last attempt also holds for its earlier attempts. The others
+// settles reports whether the refusal of a request's last attempt also holds for its earlier attempts. Other refusals
 // can be caused by an earlier attempt, which may have used up a limit or removed the member.
 func settles(r request, refusal *lease.Error) bool {
 	if r.unkeyed && (refusal.Code == lease.CodeLeaseHeld || refusal.Code == lease.CodeSessionLost) {

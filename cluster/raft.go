@@ -36,7 +36,7 @@ func (n *Node) startRaft(restarted bool) error {
 	conf.CommitTimeout = min(commitTimeout, n.cfg.RaftTimeout/2)
 	conf.MaxAppendEntries = n.cfg.bufferedEntries(maxAppendEntries)
 	conf.ShutdownOnRemove = false
-	conf.SnapshotThreshold = math.MaxUint64 // snapshotter decides
+	conf.SnapshotThreshold = math.MaxUint64 // the snapshotter decides when to take snapshots
 	conf.NoLegacyTelemetry = true
 	conf.Logger = logger
 	transport := raftnet.New(n.network, n.store, n.raft.Load, n.cfg.RaftTimeout, logger)
@@ -105,8 +105,8 @@ func (n *Node) markBootstrapped(r *raft.Raft) {
 	}
 }
 
-// replica adds raft.ConfigurationStore to the state machine. It is the only way to learn the index of a
-// committed configuration.
+// replica adds raft.ConfigurationStore to the state machine. That interface is the only way to learn
+// the index of a committed configuration.
 type replica struct {
 	*fsm.Machine
 	node *Node

@@ -29,7 +29,7 @@ const (
 // forwardClient maintains a follower's connection to the leader.
 type forwardClient struct {
 	node    *routeLayer
-	dialErr task.Value[error] // of the last dial
+	dialErr task.Value[error] // the result of the last dial
 
 	mu   sync.Mutex
 	conn *outbound
@@ -69,11 +69,11 @@ type outbound struct {
 	broken atomic.Bool
 	conn   net.Conn // nil while dialing
 	queue  []*call
-	sent   map[uint64]*call // by ID, including partly written ones
+	sent   map[uint64]*call // the sent calls by ID, including partly written ones
 	lastID uint64
 
 	probe   *call     // the outstanding probe
-	probeAt time.Time // when it was sent
+	probeAt time.Time // when the probe was sent
 }
 
 // add queues a call. It returns false if the connection is broken or full.
@@ -200,7 +200,7 @@ func (o *outbound) take(batch []*call) ([]*call, bool) {
 	return batch, true
 }
 
-// sendProbe queues a probe unless one is outstanding. It returns false if that one has timed out.
+// sendProbe queues a probe unless one is outstanding. It returns false if the outstanding probe has timed out.
 func (o *outbound) sendProbe() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

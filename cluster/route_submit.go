@@ -7,15 +7,15 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// routeLayer adds the way of a request to the leader.
+// routeLayer adds the routing of a request to the leader.
 type routeLayer struct {
 	leadLayer
 	forwardClient forwardClient
 	forwardServer forwardServer
 }
 
-// submit sends c to the leader, retrying until there is a result, and returns the call that has it. It takes at most
-// LeaderWait plus responseTimeout. What follows an attempt depends on its outcome:
+// submit sends c to the leader, retrying until there is a result, and returns the call that has the result. It takes at
+// most LeaderWait plus responseTimeout. What follows an attempt depends on its outcome:
 //
 //   - Done: that is the result.
 //   - Refused before the log: that is the result, unless an earlier attempt may have been applied.
@@ -29,7 +29,7 @@ func (n *routeLayer) submit(ctx context.Context, r request, c *call) (*call, err
 	var (
 		unknown bool        // an attempt may have been applied
 		since   time.Time   // since when no leader has accepted the request
-		refused *leaderView // the last leader that did not accept it
+		refused *leaderView // the last leader that did not accept the request
 		backoff = minBackoff
 	)
 	for {

@@ -9,16 +9,16 @@ import (
 )
 
 // maxDeference is how long a candidate waits for a voter with a better log. That voter may be unable to win, and after
-// an ordinary restart nothing that only it has was acknowledged.
+// an ordinary restart no entry that only this voter has was acknowledged.
 const maxDeference = 30 * time.Second
 
-// untrustedCampaign keeps untrusted nodes from outvoting one that has more of the log, or that knows the end of the same
-// log to be uncommitted.
+// untrustedCampaign keeps untrusted nodes from outvoting a node that has more of the log, or that knows the end of the
+// same log to be uncommitted.
 type untrustedCampaign struct {
 	node  *viewLayer
 	last  member.Entry // the end of this node's log when it began to wait
 	since time.Time
-	seen  time.Time // when it last found a better log
+	seen  time.Time // when this node last found a better log
 }
 
 // allowed implements raftnet.Transport.MayCampaignUntrusted.
@@ -35,7 +35,8 @@ func (c *untrustedCampaign) allowed(last member.Entry) bool {
 		if !ahead || n.store.History().Contradicts(s.History...) || n.transport.Refuses(s.LastEntry.Term) {
 			continue
 		}
-		// After an interruption, such as a lost quorum, the other voter has not had its time.
+		// After an interruption, such as a lost quorum, the other voter has not had time to win, so the wait starts
+		// again.
 		if c.last != last || time.Since(c.seen) > maxDeference/2+2*n.pollTimeout() {
 			c.last, c.since = last, time.Now()
 			n.logger.Info("waiting for a node with a longer log to be elected", "node", id, "at_most", maxDeference)

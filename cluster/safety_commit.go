@@ -2,7 +2,8 @@ package cluster
 
 import "time"
 
-// syncInterval is how often the commit index is fsynced. A power failure can lose what it has gained since.
+// syncInterval is how often the commit index is fsynced. A power failure can lose the index's progress since the last
+// fsync.
 const syncInterval = time.Second
 
 // syncCommitted makes the commit index durable while the node runs. A write of the log stores only the index that was
@@ -11,7 +12,7 @@ func (n *safetyLayer) syncCommitted() {
 	var synced uint64
 	for running := true; running; {
 		running = n.sleep(syncInterval)
-		// After a failure, it tries again. The next write of the log stops the node if the disk is broken.
+		// A failed sync is retried in the next round. The next write of the log stops the node if the disk is broken.
 		if r := n.raft.Load(); r != nil && r.CommitIndex() > synced && !n.store.Stalled() {
 			if index := r.CommitIndex(); n.store.SyncCommitted(index) == nil {
 				synced = index

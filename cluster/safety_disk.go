@@ -14,7 +14,8 @@ import (
 const diskInterval = time.Second
 
 // diskMonitor watches for a nearly full disk and vanished data files. Such a node is not ready and
-// transfers leadership. If no other node can lead, it refuses writes before one of them becomes fatal.
+// transfers leadership. If no other node can lead, it refuses writes before a failed write becomes
+// fatal.
 type diskMonitor struct {
 	node          *viewLayer
 	problem       task.Value[error]

@@ -54,10 +54,10 @@ type divergence struct {
 
 // witness is the state of the comparison with one voter.
 type witness struct {
-	run     string   // the process that it is about; the next one may have other data
-	pending digestAt // reported, but not applied here yet; zero if there is none
-	agrees  uint64   // the last index at which it agreed
-	differs uint64   // the index at which it began to differ, or 0 if it agrees
+	run     string   // the run ID of the voter's process; its next process may have other data
+	pending digestAt // a digest whose entry this node has not applied yet; zero if there is none
+	agrees  uint64   // the last index at which the voter agreed
+	differs uint64   // the index at which the voter began to differ, or 0 if it agrees
 }
 
 // probedDigest is a digest from a probe, or from the response to one.
@@ -69,11 +69,11 @@ type probedDigest struct {
 // run compares digests until the node stops or is quarantined.
 func (d *divergence) run() {
 	n := d.node
-	var awaited probedDigest // this node's own, until a majority agrees with it
+	var awaited probedDigest // this node's own digest, kept until a majority agrees with it
 	for n.sleep(compareInterval) {
 		voters := n.members().Voters()
 		if asked := time.Now(); d.judge(voters, asked.Add(-peer.RecentContact)) != "" {
-			n.survey(voters) // they may have been restored since their reports, above all those that are down now
+			n.survey(voters) // voters may have been restored since their reports, above all those that are down now
 			if reason := d.judge(voters, asked); reason != "" {
 				d.quarantine(reason)
 				return
@@ -90,7 +90,7 @@ func (d *divergence) run() {
 }
 
 // judge evaluates the latest reports. It returns the reason for a quarantine if a majority contradicts this node. A
-// voter's history counts only if it was queried since that time.
+// voter's history counts only if it was queried at or after since.
 //
 // A voter that is down must not count, because it may return on another copy of its disk.
 func (d *divergence) judge(voters member.List, since time.Time) (reason string) {
@@ -122,7 +122,8 @@ func (d *divergence) judge(voters member.List, since time.Time) (reason string) 
 	return fmt.Sprintf("its state at entry %d differs from that of %s", index, names)
 }
 
-// withLastToken completes a reason. It reads the log too, which a node applies only once it has had a leader.
+// withLastToken appends this node's last token to the reason for a quarantine. It reads the log too, which a node
+// applies only once it has had a leader.
 func (d *divergence) withLastToken(reason string) string {
 	if strings.Contains(reason, lastTokenIs) {
 		return reason
@@ -134,7 +135,7 @@ func (d *divergence) withLastToken(reason string) string {
 	return fmt.Sprintf("%s%s%d", reason, lastTokenIs, max(stored.Info().LastToken, d.node.machine.Info().LastToken))
 }
 
-// doubt makes a leader wait for a confirmation at index or later. It reports whether that is new.
+// doubt makes a leader wait for a confirmation at index or later. It reports whether that raised doubtedAt.
 func (d *divergence) doubt(index uint64) bool {
 	if index <= d.doubtedAt.Load() {
 		return false
@@ -179,8 +180,8 @@ func (d *divergence) reported(m member.Member) (latest digestAt) {
 	return latest
 }
 
-// compare updates the witnesses from the latest reports. A voter without one is reset, so that an outdated verdict
-// never counts toward a majority.
+// compare updates the witnesses from the latest reports. The witness of a voter without a report is reset, so that an
+// outdated verdict never counts toward a majority.
 func (d *divergence) compare(voters member.List) {
 	witnesses := make(map[raft.ServerID]witness, len(voters))
 	for _, m := range voters.Without(d.node.cfg.NodeID) {
@@ -194,7 +195,7 @@ func (d *divergence) compare(voters member.List) {
 			witnesses[m.ServerID()] = witness{run: w.run}
 			continue
 		}
-		if w.pending.index == 0 { // otherwise keep it, or a lagging node would never compare anything
+		if w.pending.index == 0 { // otherwise keep the older digest, or a lagging node would never compare any
 			w.pending = reported
 		}
 		verdict := d.digests.compare(w.pending)

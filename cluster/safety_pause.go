@@ -17,7 +17,7 @@ func (n *baseLayer) paused() bool { return n.cfg.Paused != nil && n.cfg.Paused()
 func (n *baseLayer) onlyJoins() bool { return n.cfg.Formed && !n.paused() }
 
 // pauseRefusal returns an error if the voters that respond are a majority only with paused ones. So a node that an
-// operator forgot to pause issues nothing, even if it leads, and one that is paused by mistake causes no outage.
+// operator forgot to pause issues nothing, even if it leads, and a node that is paused by mistake causes no outage.
 func (n *baseLayer) pauseRefusal() *lease.Error {
 	if !n.paused() && len(n.network.Paused()) == 0 {
 		return nil
@@ -63,8 +63,8 @@ func (n *baseLayer) pauseWouldStopGrants(before, after member.List, absent ...st
 	return n.blockingPauses(after, absent...)
 }
 
-// effectOnPause says how a new voter would stop grants, or resume them behind the operator's back. It returns "" if it
-// would do neither.
+// effectOnPause says how a new voter would stop grants, or resume them without the operator's consent. It returns "" if
+// it would do neither.
 func (n *baseLayer) effectOnPause(voters member.List, newcomer member.Member) string {
 	all := slices.Concat(voters, member.List{newcomer})
 	before, after := n.blockingPauses(voters), n.blockingPauses(all)

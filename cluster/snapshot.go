@@ -19,7 +19,7 @@ const (
 	// A snapshot is taken after snapshotBytes of log, counting entryWeight extra for each entry.
 	snapshotBytes = 64 << 20
 	entryWeight   = 4 << 10
-	// A mostly empty segment of the log counts as shortSegmentWeight. Three of them and the current one fill
+	// A mostly empty segment of the log counts as shortSegmentWeight. Three such segments and the current segment fill
 	// snapshotBytes of the disk.
 	shortSegmentWeight = snapshotBytes / 3
 	// Replay time depends on the number of operations, so a snapshot is also taken when their weight reaches
@@ -27,7 +27,8 @@ const (
 	operationWeight = 256
 	// trailingBytes of log stay behind a snapshot, for followers that lag a little.
 	trailingBytes = snapshotBytes / 8
-	// catchUpBytes stay instead, if the disk has room, while a follower catches up from a snapshot.
+	// catchUpBytes of log stay instead of trailingBytes, if the disk has room, while a follower catches up from a
+	// snapshot.
 	catchUpBytes = 16 * snapshotBytes
 )
 
@@ -36,7 +37,7 @@ const (
 type snapshotter struct {
 	node       *viewLayer
 	pending    atomic.Int64 // weighted bytes since the last snapshot
-	operations atomic.Int64 // applied since the last snapshot
+	operations atomic.Int64 // operations applied since the last snapshot
 	lastSize   atomic.Int64 // bytes in the last snapshot
 	catchingUp atomic.Bool  // a follower may still need the log after a snapshot that it was sent
 	wake       task.Signal
@@ -120,8 +121,8 @@ func (s *snapshotter) keepTrailing(size int64) error {
 	return s.node.transport.Reconfigure(func(c *raft.ReloadableConfig) { c.TrailingLogs = trailing })
 }
 
-// bytesToKeep returns how much log the next snapshot leaves. Raft (v1.7.3, compactLogs) disregards followers. One
-// that installs a snapshot more slowly than the leader takes them would need another, forever.
+// bytesToKeep returns how much log the next snapshot leaves. Raft (v1.7.3, compactLogs) disregards followers. A
+// follower that installs a snapshot more slowly than the leader takes them would need another, forever.
 func (s *snapshotter) bytesToKeep() int64 {
 	n := s.node
 	if !s.catchingUp.Swap(false) {
@@ -162,7 +163,7 @@ func (r replica) Snapshot() (raft.FSMSnapshot, error) {
 }
 
 // confirmedSnapshot is stored only if another voter has computed the same state. A follower that installs a snapshot
-// agrees with its sender ever after, so a wrong one would turn one diverged node into a majority.
+// agrees with its sender ever after, so a wrong snapshot would turn one diverged node into a majority.
 type confirmedSnapshot struct {
 	raft.FSMSnapshot
 	node  *Node
@@ -179,8 +180,9 @@ func (s confirmedSnapshot) Persist(sink raft.SnapshotSink) error {
 	return s.FSMSnapshot.Persist(sink)
 }
 
-// confirmed waits for as long as this node applies entries: one that lags can compare digests only later. It gives up at
-// once if it blocks a snapshot from the leader, because Raft doubles its pause after each refusal, up to 10 s.
+// confirmed reports whether another voter has computed the snapshot's state. It waits for as long as this node applies
+// entries, because a node that lags can compare digests only later. It gives up at once if it blocks a snapshot from
+// the leader, because Raft doubles its pause after each refusal, up to 10 s.
 func (s confirmedSnapshot) confirmed() bool {
 	n := s.node
 	others := n.members().Voters().Without(n.cfg.NodeID)

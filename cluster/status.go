@@ -35,18 +35,19 @@ type Status struct {
 	Term         uint64
 	CommitIndex  uint64
 	AppliedIndex uint64 // the last entry in this node's state
-	Digest       uint64 // of the state; equal on all nodes at the same index
+	Digest       uint64 // the state's digest; equal on all nodes at the same index
 	LastToken    lease.Token
 	Floor        lease.Token
 	FeatureLevel int // see package fsm
 	Nodes        []NodeStatus
-	// BrokenLinks lists the healthy voters that cannot connect to another one. They may fail to elect a leader.
+	// BrokenLinks lists the healthy voters that cannot connect to another healthy voter. They may fail to elect a
+	// leader.
 	BrokenLinks []Link
 	// FrozenSequences is how many sequences issue nothing until they are restarted.
 	FrozenSequences int
 	// GrantsPaused reports that this node refuses grants because too many voters are paused.
 	GrantsPaused bool
-	// Full is empty unless requests are refused for lack of memory. It then names the members with the least.
+	// Full is empty unless requests are refused for lack of memory. It then names the members with the least memory.
 	Full string
 }
 
@@ -57,26 +58,29 @@ type NodeStatus struct {
 	ClusterAddr string
 	Role        Role
 	Healthy     bool
-	Reason      string // why it is unhealthy, or a warning
-	// OwnReason is the part of Reason about this node. ClusterWarning is the rest, which every healthy node repeats.
+	Reason      string // why the member is unhealthy, or a warning
+	// OwnReason is the part of Reason about the member itself. ClusterWarning is the rest, which every healthy node
+	// repeats.
 	OwnReason, ClusterWarning string
-	// LastContact is the age of the query that Healthy is based on, or negative if it has not responded.
+	// LastContact is the age of the query that Healthy is based on, or negative if the member has not responded.
 	LastContact time.Duration
-	// Lag is how many entries it has yet to apply.
+	// Lag is how many entries the member has yet to apply.
 	Lag     uint64
 	Version string
 	Commit  string // empty if unknown
-	// Cause classifies why it is unreachable, such as "refused" or "certificate-expired". Reason has the details.
+	// Cause classifies why the member is unreachable, such as "refused" or "certificate-expired". Reason has the
+	// details.
 	Cause string
-	// CertificateExpiry is when the first of its certificates expires, or zero if that is unknown.
+	// CertificateExpiry is when the first of the member's certificates expires, or zero if that is unknown.
 	CertificateExpiry time.Time
-	// Paused is the last result of its Config.Paused that this node has seen.
+	// Paused is the last result of the member's Config.Paused that this node has seen.
 	Paused bool
-	// FilesDisappeared reports that it runs although files of its data directory are gone, so that stopping it can lose data.
+	// FilesDisappeared reports that the member runs although files of its data directory are gone, so that stopping it
+	// can lose data.
 	FilesDisappeared bool
-	// LeaderPriority is its Config.LeaderPriority, or 0 if it has not responded.
+	// LeaderPriority is the member's Config.LeaderPriority, or 0 if it has not responded.
 	LeaderPriority int
-	// HandoverWithheld says why the leader does not hand over to it, although priorities call for that.
+	// HandoverWithheld says why the leader does not hand over to the member, although priorities call for that.
 	// HandoverWithheldUntil is when that ends, by the leader's clock, or zero if it lasts as long as its cause.
 	HandoverWithheld      string
 	HandoverWithheldUntil time.Time
@@ -97,7 +101,7 @@ func (n *Node) ClusterID() string { return n.store.Identity().ClusterID }
 func (n *Node) Status() Status {
 	info := n.machine.Info()
 	l := n.leader.current()
-	if l.self && n.store.Stalled() { // it has stopped leading, but Raft cannot step down during a write
+	if l.self && n.store.Stalled() { // this node has stopped leading, but Raft cannot step down during a write
 		l = &leaderView{}
 	}
 	s := Status{
@@ -210,7 +214,7 @@ func (s *NodeStatus) setUnhealthy(reason string, f peer.Failure) {
 		reason += ": " + f.Detail
 	}
 	s.Healthy, s.Cause, s.Reason, s.OwnReason, s.ClusterWarning = false, f.Cause, reason, reason, ""
-	s.FilesDisappeared = false // it may have stopped
+	s.FilesDisappeared = false // the member may have stopped
 }
 
 // behind returns how far applied lags commit. The two may have been read at different times.
@@ -331,7 +335,8 @@ func (n *Node) checkReplication() error {
 	return nil
 }
 
-// addHealth reports the result of health, problems that leave a node ready, and when its first certificate expires.
+// addHealth sets in s the result of health, the problems that leave the node ready, and when its first certificate
+// expires.
 func (n *Node) addHealth(s *peer.Status) {
 	healthy, reason := n.health()
 	expiring, expiry := n.expiryWarning()
@@ -365,7 +370,7 @@ func (n *Node) expiryWarning() (warning string, expiry time.Time) {
 	return warning, expiry
 }
 
-// health extends Ready with checks of the node's settings. A healthy node's reason is a warning.
+// health extends Ready with checks of the node's settings. For a healthy node, reason is a warning or empty.
 func (n *Node) health() (healthy bool, reason string) {
 	if e, ok := errors.AsType[*lease.Error](n.Ready()); ok {
 		return false, strings.TrimSuffix(e.Detail+"; "+e.Procedure, "; ")
@@ -405,8 +410,8 @@ func (n *Node) unreachableVoters() (ids []string) {
 	return ids
 }
 
-// brokenLinks returns the links between healthy voters that one of them reports as failed. This node's own are not
-// among them, because a node that it cannot reach is not healthy.
+// brokenLinks returns the links between healthy voters that one of them reports as failed. This node's own links are
+// not included, because a node that it cannot reach is not healthy.
 func (n *Node) brokenLinks(nodes []NodeStatus) (links []Link) {
 	counts := map[string]bool{}
 	for _, node := range nodes {

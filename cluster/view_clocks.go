@@ -32,8 +32,8 @@ type clocks struct {
 	// now is the latest reading within peer.MaxClockSkew of a time that a majority has reached: the latest, because that
 	// node may have set the floor of a lost branch. So a minority can move it neither forward nor back by much.
 	now      time.Time
-	majority bool  // has responded
-	err      error // this node's clock is unset, or another differs from it
+	majority bool  // a majority of the members has responded
+	err      error // set if this node's clock is unset, or another node's differs from it
 }
 
 func (c clocks) floor() lease.Token { return lease.AutoFloor(c.now.Unix()) }
@@ -76,7 +76,7 @@ func (c clocks) protect(info fsm.Info) (advance bool, doubt string) {
 	return advance, doubt
 }
 
-// followsClock reports whether the tokens are in the range of the automatic floor. Smaller ones are never advanced,
+// followsClock reports whether the tokens are in the range of the automatic floor. Smaller tokens are never advanced,
 // because users may store them in columns that are too narrow for it.
 func followsClock(info fsm.Info) bool { return info.Floor >= peer.EarliestFloor }
 
@@ -94,7 +94,7 @@ func (n *viewLayer) unprotected() string {
 		return fmt.Sprintf("the cluster is below feature level %d", fsm.LevelRollback)
 	}
 	c := n.clocksOf(voters, n.peers.AllSince(voters, time.Now().Add(-peer.RecentContact)))
-	c.now = c.now.Add(time.Second) // the others' readings are lower bounds
+	c.now = c.now.Add(time.Second) // the other nodes' readings are lower bounds
 	_, doubt := c.protect(info)
 	return doubt
 }

@@ -26,11 +26,11 @@ func (n *viewLayer) age() time.Duration {
 // freshness tracks how current the state is. A leader learns it from its commits. A follower probes the
 // leader and counts from when it asked, so clocks are never compared.
 type freshness struct {
-	applied, term func() uint64 // the node's current ones
+	applied, term func() uint64 // return the node's current applied index and term
 
 	mu      sync.Mutex
 	reached leaderMark
-	pending leaderMark // not applied here yet; zero if there is none
+	pending leaderMark // a mark whose index is not applied here yet; zero if there is none
 }
 
 // leaderMark says that the serving leader of term had everything that was acknowledged before at, up to index.
@@ -39,8 +39,8 @@ type leaderMark struct {
 	term, index uint64
 }
 
-// mark takes effect once its index has been applied. An earlier pending mark of that term is kept, because it takes
-// effect sooner.
+// mark records m, which takes effect once its index has been applied. An earlier pending mark of that term is kept,
+// because it takes effect sooner.
 func (f *freshness) mark(m leaderMark) {
 	f.mu.Lock()
 	if m.term > f.pending.term {
@@ -50,7 +50,8 @@ func (f *freshness) mark(m leaderMark) {
 	f.settle()
 }
 
-// settle must be called whenever the state has changed.
+// settle makes the pending mark take effect if its index has been applied. It must be called whenever the state has
+// changed.
 func (f *freshness) settle() {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -18,8 +18,8 @@ const observeInterval = 100 * time.Millisecond
 // leaderView is an immutable record of who leads, as far as this node knows.
 type leaderView struct {
 	id      raft.ServerID // empty if no leader is known
-	node    string        // its node ID
-	addr    string        // its cluster address
+	node    string        // the leader's node ID
+	addr    string        // the leader's cluster address
 	term    uint64
 	self    bool
 	changed chan struct{} // closed when the view is replaced
@@ -110,7 +110,8 @@ func (w *leaderWatch) observe() {
 	w.node.up.observed(w.current())
 }
 
-// forget replaces the view with one that has no leader. The node's context must be done, so that it stays.
+// forget replaces the view with one that has no leader. The node's context must be done, so that no
+// observation replaces that view.
 func (w *leaderWatch) forget() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

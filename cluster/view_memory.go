@@ -9,8 +9,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// leastMemory returns the smallest memory limit that a member has last reported, and who has it. It is zero if no member
-// has a limit.
+// leastMemory returns the smallest memory limit that a member has last reported, and the members that have that limit.
+// least is zero if no member has a limit.
 func (n *viewLayer) leastMemory() (least int64, ids []string) {
 	add := func(id string, bytes int64) {
 		if bytes > 0 && (least == 0 || bytes < least) {
@@ -28,7 +28,7 @@ func (n *viewLayer) leastMemory() (least int64, ids []string) {
 	return least, ids
 }
 
-// whyFull names the members whose memory limits the state.
+// whyFull returns a message that the cluster is full, naming the members whose memory limit bounds the state.
 func (n *viewLayer) whyFull() string {
 	least, ids := n.leastMemory()
 	if least == 0 {

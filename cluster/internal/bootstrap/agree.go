@@ -34,7 +34,7 @@ func agree(ctx context.Context, cfg Config, own member.Identity) (member.List, e
 			}
 		}
 		var found string
-		var doubt error // a cluster may be running at --join
+		var doubt error // not nil if a cluster may be running at --join
 		if cfg.Join != nil && cfg.Find != nil {
 			found, doubt = cfg.Find(ctx)
 		}
@@ -46,7 +46,8 @@ func agree(ctx context.Context, cfg Config, own member.Identity) (member.List, e
 		if formed != nil && found != "" && found != formed.ClusterID() {
 			formed = nil
 		}
-		// Once a quorum has formed the cluster, it may itself be what fails at --join, and waiting protects nothing.
+		// Once a quorum has formed the cluster, the new cluster may itself cause the error at --join, and waiting
+		// protects nothing.
 		if formed != nil && (doubt == nil || hasQuorum(formed, responses)) {
 			return formed, nil
 		}
@@ -57,7 +58,7 @@ func agree(ctx context.Context, cfg Config, own member.Identity) (member.List, e
 		members, waiting, err := judge(cfg, own, responses)
 		// A cluster that knows this node gives the most precise error, so it comes first.
 		if call != nil {
-			// Persist the refusal: the calls stop once the node is removed there.
+			// Persist the refusal: the calls stop once that cluster has removed this node.
 			own.Refused = replacedDisk(own, call.ClusterID).Error()
 			return nil, errors.Join(storedRefusal(own, cfg.Store.Dir()), cfg.Store.SaveIdentity(own))
 		}
@@ -95,7 +96,7 @@ func agree(ctx context.Context, cfg Config, own member.Identity) (member.List, e
 	}
 }
 
-// clusterExists is the ID of a cluster that the node must join instead of forming one.
+// clusterExists is an error whose value is the ID of a cluster that the node must join instead of forming a new one.
 type clusterExists string
 
 func (id clusterExists) Error() string {

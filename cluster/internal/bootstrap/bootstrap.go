@@ -38,7 +38,7 @@ type Config struct {
 	Now     func() time.Time
 	Logger  hclog.Logger
 
-	// Join asks a running cluster to add this node and returns its ID. If nil, a new cluster is formed.
+	// Join asks a running cluster to add this node and returns the cluster's ID. If nil, a new cluster is formed.
 	Join func(context.Context) (clusterID string, err error)
 	// Find, if set, returns the ID of the cluster that Join would ask, or "" if there is none yet. An error
 	// means that there may be one, so no cluster is formed.
@@ -46,9 +46,9 @@ type Config struct {
 
 	InitialCluster member.List // from member.ParseList
 	TokenFloor     string      // the value of --token-floor, which all nodes must share
-	AutoFloor      bool        // check the clocks
-	// OnlyJoins, if set, reports whether the node must not form a cluster now. It still takes its place in one that
-	// the others have formed with this instance. The Network must have the same function.
+	AutoFloor      bool        // the floor is automatic, so the clocks must be checked
+	// OnlyJoins, if set, reports whether the node must not form a cluster now. The node still takes its place in a
+	// cluster that the others have formed with this instance. The Network must have the same function.
 	OnlyJoins func() bool
 	// Quiet is how long to wait after all listed nodes are up. One of them may have a replaced disk and
 	// belong to a cluster whose other members are not listed.
@@ -96,7 +96,7 @@ func formOrJoin(ctx context.Context, cfg Config, own member.Identity) (members m
 		if _, exists := errors.AsType[clusterExists](err); !exists {
 			return members, "", err
 		}
-		// Persist it: that cluster may be out of reach at the next start.
+		// Persist the refusal: that cluster may be out of reach at the next start.
 		own.Refused = err.Error()
 		if err := cfg.Store.SaveIdentity(own); err != nil {
 			return nil, "", err

@@ -41,7 +41,7 @@ func Join(ctx context.Context, cfg Config) (clusterID string, err error) {
 			details = append(details, "hint", refusal.Procedure)
 		case errors.As(err, &refusal) && slices.Contains(permanent, refusal.Code):
 			if refusal.Procedure != "" {
-				// Not wrapped, so that the exit code is that of a failed start.
+				// The error is not wrapped, so that the exit code is that of a failed start.
 				return "", hint.With(fmt.Errorf("--join: %v", err), "%s", refusal.Procedure)
 			}
 			return "", fmt.Errorf("--join: %w", err)

@@ -63,7 +63,7 @@ func validHost(host string) bool {
 	}
 	labels := strings.Split(host, ".")
 	for _, label := range labels {
-		if !ValidNodeID(label) { // same characters and length limit
+		if !ValidNodeID(label) { // a label has the same characters and length limit as a node ID
 			return false
 		}
 	}

@@ -16,11 +16,13 @@ func (e Entry) Compare(o Entry) int {
 // TermStride is the least number of terms that an election skips when it may start a new branch of the log.
 const TermStride = 64
 
-// History lists committed entries that tell one branch of the log from all others: the two around each recent
-// skip of terms, and the last. A missing entry can hide a contradiction, but never cause one.
+// History lists committed entries that tell one branch of the log from all others: the two entries around
+// each recent skip of terms, and the last committed entry. A missing entry can hide a contradiction, but
+// never cause one.
 type History []Entry
 
-// Contradicts reports whether no log can have both h and those entries, because terms never fall along a log.
+// Contradicts reports whether no log can have both h and the given entries, because terms never fall along a
+// log.
 func (h History) Contradicts(entries ...Entry) bool {
 	for _, a := range h {
 		for _, b := range entries {

@@ -29,7 +29,7 @@ type Identity struct {
 	Bootstrapped bool `json:"bootstrapped"`
 	// Refused is the reason why the node must not form a new cluster. It may still join one.
 	Refused string `json:"refused,omitempty"`
-	// Replaces lists the clusters that this one was recovered from. Their nodes are told to exit.
+	// Replaces lists the clusters that this node's cluster was recovered from. Their nodes are told to exit.
 	Replaces []string `json:"replaces,omitempty"`
 }
 
@@ -119,7 +119,7 @@ func FromRaft(c raft.Configuration) List {
 	return members
 }
 
-// Of returns the latest configuration in the log of r, which may be nil. It may be uncommitted.
+// Of returns the latest configuration in the log of r, or nil if r is nil. The configuration may be uncommitted.
 func Of(r *raft.Raft) List {
 	if r == nil {
 		return nil
@@ -140,7 +140,7 @@ func (l List) AsVoters() raft.Configuration {
 // Has reports whether the list contains a server.
 func (l List) Has(id raft.ServerID) bool { return l.Get(id) != Member{} }
 
-// Get returns the member that is a server, or the zero Member.
+// Get returns the member with a server ID, or the zero Member.
 func (l List) Get(id raft.ServerID) Member {
 	for _, m := range l {
 		if m.ServerID() == id {

@@ -23,7 +23,7 @@ type conn struct {
 	host  *Host
 	peer  *conn
 	addr  address
-	share float64 // of Link.Spread
+	share float64 // this connection's fraction of Link.Spread
 
 	inbox    []packet
 	buffered int       // bytes in inbox
@@ -40,7 +40,8 @@ type packet struct {
 	arrives time.Time
 }
 
-// blocked is where a call waits. Whoever changes its conditions sets the timer to when it can continue.
+// blocked is the state of a Read or Write that waits. Whoever changes the conditions of the wait sets the timer to when
+// the call can continue.
 type blocked struct {
 	deadline time.Time
 	waiting  bool

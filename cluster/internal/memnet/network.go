@@ -46,9 +46,9 @@ type Network struct {
 	mu        sync.Mutex // guards everything in the package
 	hosts     map[string]*Host
 	links     map[route]Link
-	listeners map[string]*listener // by address; a closed one stays until it is replaced
-	conns     map[*conn]struct{}   // open ends
-	changed   task.Broadcast       // by update
+	listeners map[string]*listener // by address; a closed listener stays until it is replaced
+	conns     map[*conn]struct{}   // the open ends of connections
+	changed   task.Broadcast       // notified by update
 }
 
 // New returns a network without hosts.

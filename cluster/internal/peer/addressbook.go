@@ -45,7 +45,7 @@ func (b *AddressBook) announce(id raft.ServerID, addr string, members member.Lis
 	}
 }
 
-// Forget discards an announced address. A newer one stays, because the node may not repeat it.
+// Forget discards an announced address. A newer address stays, because the node may not announce it again.
 func (b *AddressBook) Forget(id raft.ServerID, addr string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -20,7 +20,7 @@ const (
 	CauseTimeout              = "timeout"
 	CauseDNS                  = "dns"
 	CauseClosed               = "closed"
-	CauseCertificateExpired   = "certificate-expired" // or not valid yet
+	CauseCertificateExpired   = "certificate-expired" // also for a certificate that is not valid yet
 	CauseCertificateUntrusted = "certificate-untrusted"
 	CauseCertificateName      = "certificate-name"
 	CauseOther                = "other"
@@ -29,9 +29,11 @@ const (
 // Failure explains why a peer is unreachable. The zero value means that no failure is known.
 type Failure struct {
 	Cause string
-	// Detail is a clause in which "it" is the peer. It names this node, because users read it elsewhere.
+	// Detail is a clause in which "it" is the peer. It names this node, because users also read the clause on other
+	// nodes.
 	Detail string
-	// Outdated means that the peer responds, but is too old to take part. Version is then what it reports.
+	// Outdated means that the peer responds, but is too old to take part. Version is then the release that the peer
+	// reports.
 	Outdated bool
 	Version  string
 }
@@ -55,7 +57,7 @@ func (n *Network) LastFailure(addr string) Failure {
 // recordAttempt keeps the outcome of a status query, and logs changes.
 func (n *Network) recordAttempt(addr string, err error) {
 	if errors.Is(err, context.Canceled) || errors.Is(err, net.ErrClosed) {
-		return // says nothing about the peer
+		return // the error says nothing about the peer
 	}
 	now, failure := time.Now(), n.diagnose(err)
 	n.mu.Lock()
@@ -78,8 +80,8 @@ func (n *Network) recordAttempt(addr string, err error) {
 	}
 }
 
-// diagnose explains an error from either end of a connection. It returns the zero Failure if the peer responded as
-// a node, even with a refusal, unless that is about a certificate or its release.
+// diagnose explains an error from either end of a connection. It returns the zero Failure if the peer responded as a
+// node, even with a refusal, unless the refusal is about a certificate or the peer's release.
 func (n *Network) diagnose(err error) Failure {
 	if err == nil {
 		return Failure{}

@@ -8,9 +8,9 @@ import (
 	"github.com/highwater/highwater/internal/version"
 )
 
-// A node of a release before version.Oldest lacks rules that this one relies on. Neither end of a connection accepts
-// such a node, and its reports are not used, so it is like one beyond a partition. The feature level then stays as it
-// is, which keeps every data directory readable by the old binary.
+// A node of a release before version.Oldest lacks rules that this release relies on. Neither end of a connection
+// accepts such a node, and its reports are not used, so it is treated like a node beyond a partition. The feature level
+// then stays as it is, which keeps every data directory readable by the old binary.
 
 // outdatedError refuses a node whose release is too old.
 type outdatedError struct{ node, version string }
@@ -20,8 +20,9 @@ func (e outdatedError) Error() string {
 		e.node, cmp.Or(e.version, "an unknown version"), version.Oldest, version.UpgradeAdvice)
 }
 
-// checkRelease returns an outdatedError if s is from a node that is too old. The first two releases report any text that
-// their build has set. So may a program that embeds a node, and that has nothing to compare with.
+// checkRelease returns an outdatedError if s is from a node that is too old. The first two releases report any text
+// that their build has set. So may a program that embeds a node. If this node's own version is such a text, it has
+// nothing to compare with, and refuses no peer.
 func (n *Network) checkRelease(s Status) error {
 	if version.TooOld(s.Version) && !version.TooOld(n.cfg.Version) {
 		return outdatedError{member.NodeID(s.ServerID), s.Version}

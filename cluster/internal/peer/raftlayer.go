@@ -27,7 +27,7 @@ func RaftAddress(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 type streamLayer struct {
 	network *Network
 	conns   chan net.Conn
-	ctx     context.Context // done once it or the Network is closed
+	ctx     context.Context // done once the layer or the Network is closed
 	cancel  context.CancelFunc
 }
 
@@ -74,7 +74,7 @@ func (l *streamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.
 // RaftConn is a connection that the RaftLayer has dialed.
 type RaftConn struct {
 	net.Conn
-	Remote Status // as of the handshake
+	Remote Status // the peer's status as of the handshake
 }
 
 // nameAddr is an unresolved host:port, so that Raft keeps the advertised name.

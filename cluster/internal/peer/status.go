@@ -38,7 +38,7 @@ type Status struct {
 	FormedMS int64 `json:"formed_ms,omitempty"`
 	// MemoryLimit is in bytes. Zero means none.
 	MemoryLimit int64 `json:"memory_limit,omitempty"`
-	// Commit is the one that the binary was built from, if known.
+	// Commit is the Git commit that the binary was built from, if known.
 	Commit string `json:"commit,omitempty"`
 	// CertificateExpiry is when the first of the node's certificates expires.
 	CertificateExpiry time.Time `json:"certificate_expiry,omitzero"`
@@ -50,7 +50,7 @@ type Status struct {
 	LastIndex    uint64 `json:"last_index,omitempty"`
 	CommitIndex  uint64 `json:"commit_index,omitempty"`
 	AppliedIndex uint64 `json:"applied_index,omitempty"`
-	Digest       uint64 `json:"digest,omitempty"` // of the state at AppliedIndex
+	Digest       uint64 `json:"digest,omitempty"` // the digest of the state at AppliedIndex
 	// TrustGainedIn is the term of the last serving leader with which this process has caught up, or 0 if its log may
 	// lack committed entries that it once had.
 	TrustGainedIn uint64 `json:"caught_up_in,omitempty"`
@@ -61,10 +61,11 @@ type Status struct {
 	WouldDiscard bool `json:"would_discard,omitempty"`
 	// FirstUncommitted is the first entry that this process appended as a leader, and has not committed.
 	FirstUncommitted member.Entry `json:"first_uncommitted,omitzero"`
-	// MayCommit is the index up to which it could still commit without a further request, or 0 once it has stepped down.
+	// MayCommit is the index up to which this process, as a leader, could still commit without a further request, or 0
+	// once it has stepped down.
 	MayCommit uint64 `json:"may_commit,omitzero"`
 	Healthy   bool   `json:"healthy,omitempty"`
-	Reason    string `json:"reason,omitempty"` // why it is unhealthy, or a warning
+	Reason    string `json:"reason,omitempty"` // why the node is unhealthy, or a warning
 	// OwnReason and ClusterWarning are the parts of Reason, if it has a warning about the whole cluster.
 	OwnReason      string `json:"own_reason,omitempty"`
 	ClusterWarning string `json:"cluster_warning,omitempty"`
@@ -87,7 +88,7 @@ type Status struct {
 
 	// ForeignCluster is set by the receiver if the node at a member's address belongs to another cluster.
 	ForeignCluster string    `json:"-"`
-	received       time.Time // by the Monitor
+	received       time.Time // when the Monitor received the Status
 }
 
 // Clock returns a lower bound on what the node's wall clock shows now. The Status must come from the Monitor.
@@ -96,7 +97,7 @@ func (s Status) Clock() time.Time { return time.UnixMilli(s.WallMS).Add(time.Sin
 // RefusedSequences has the names in requests that a pause has refused.
 type RefusedSequences struct {
 	Starts  []string `json:"starts,omitempty"`
-	Unknown []string `json:"unknown,omitempty"` // in requests for values
+	Unknown []string `json:"unknown,omitempty"` // unknown sequences whose values were requested
 	// Overflowed means that Starts was full, and lacks a name that matters.
 	Overflowed bool `json:"overflowed,omitzero"`
 }
@@ -107,7 +108,7 @@ type Withheld struct {
 	Until  time.Time `json:"until,omitzero"` // by the leader's clock; zero if it lasts as long as Reason
 }
 
-// Conflict says that another cluster's leader has dialed a node of this one as its own member.
+// Conflict says that another cluster's leader has dialed a node of this cluster as its own member.
 type Conflict struct {
 	Node      string `json:"node"`
 	ClusterID string `json:"cluster_id"` // the other cluster
@@ -144,7 +145,7 @@ func (n *Network) self(own member.Identity) Status {
 		Paused:       n.cfg.Paused != nil && n.cfg.Paused(),
 	}
 	withdrawn := own.Refused != "" || n.cfg.OnlyJoins != nil && n.cfg.OnlyJoins()
-	if !s.HasState && !withdrawn { // otherwise, the listed nodes could form a cluster with this one
+	if !s.HasState && !withdrawn { // a withdrawn node hides its list, or the listed nodes could form a cluster with it
 		s.Initial = n.cfg.InitialCluster
 	}
 	if n.cfg.MemberAt != nil {

@@ -13,16 +13,16 @@ import (
 type contact struct {
 	outcome
 	since time.Time // all queries since then have had this outcome
-	asked time.Time // when the latest began
+	asked time.Time // when the latest query began
 }
 
 // outcome is the result of one query. The zero value is an error other than a timeout.
 type outcome struct {
 	timedOut, responded bool
-	run                 string // of the process that responded
+	run                 string // the run ID of the process that responded
 }
 
-// noteOutcome ignores a query that was overtaken by a later one.
+// noteOutcome records the outcome of a query, unless a later query has overtaken it.
 func (p *Monitor) noteOutcome(m member.Member, asked time.Time, o outcome) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -42,8 +42,8 @@ func (p *Monitor) noteOutcome(m member.Member, asked time.Time, o outcome) {
 
 // Survey queries members now, and returns the statuses of those that respond, by node ID. members includes this node.
 //
-// It waits for a member until that has been silent for timeout while a majority responded. Earlier polls and surveys
-// count toward that time, so a member that is down delays one survey, and not each.
+// It waits for a member until the member has been silent for timeout while a majority responded. Earlier polls and
+// surveys count toward that time, so a member that is down delays only one survey, not every survey.
 func (p *Monitor) Survey(ctx context.Context, members member.List, timeout time.Duration) map[string]Status {
 	asked := time.Now()
 	var queries sync.WaitGroup
@@ -76,7 +76,7 @@ func (p *Monitor) Survey(ctx context.Context, members member.List, timeout time.
 }
 
 // silentSince returns since when every query of the pending members has timed out, while the same processes responded
-// for the others. That is now, if it does not hold for the latest queries.
+// for the others. It returns the current time if the latest queries had other outcomes.
 func (p *Monitor) silentSince(pending member.List, responded map[string]Status) (since time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -56,7 +56,7 @@ func (t *TLS) client(ctx context.Context, raw net.Conn, addr string) (net.Conn, 
 // nameError means that a trusted certificate is not that of the expected node.
 type nameError string
 
-// nameErrorPrefix starts every nameError. It identifies one in a peer's refusal, which has only text.
+// nameErrorPrefix starts every nameError. It identifies such an error in a peer's refusal, which has only text.
 const nameErrorPrefix = "the certificate "
 
 func (e nameError) Error() string { return nameErrorPrefix + string(e) }

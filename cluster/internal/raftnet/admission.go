@@ -12,8 +12,9 @@ import (
 )
 
 // This file applies trust to a leader that is already elected. While a leader is suspended, the others can elect a
-// successor, and then be restored from copies that still follow the first. Raft's timer would depose it, but may not
-// have run. So a leader sends nothing to a process until it has admitted it, for one of these reasons:
+// successor, and then be restored from copies that still follow the first leader. Raft's timer would depose that
+// leader, but may not have run. So a leader sends nothing to a process until it has admitted it, for one of these
+// reasons:
 //
 //   - The process is trusted, so it would remember a later term.
 //   - This node reached it in an earlier term. The election then came after its start, and trust.go applies.
@@ -51,8 +52,9 @@ type admittingConn struct {
 	process   *process
 }
 
-// Write goes by the request, not by this node's state, which may have changed since Raft made it. A candidate's request
-// fits one write, so every write before the admission starts a request.
+// Write decides whether to wait for admission by the kind of request, not by this node's state, which may have changed
+// since Raft made the request. A candidate's request fits one write, so every write before the admission starts a
+// request.
 func (c *admittingConn) Write(b []byte) (int, error) {
 	if len(b) > 0 && b[0] != requestVoteRPC && b[0] != requestPreVoteRPC {
 		if err := c.transport.admit(c.process); err != nil {

@@ -17,7 +17,7 @@ import (
 
 // branch is what a node has seen of its leaders' logs.
 type branch struct {
-	received    atomic.Pointer[raft.AppendEntriesRequest] // the last one with entries
+	received    atomic.Pointer[raft.AppendEntriesRequest] // the last received request that had entries
 	refusedTerm atomic.Uint64
 }
 
@@ -25,7 +25,7 @@ type branch struct {
 // it only after the write.
 func (t *Transport) committedWith(entries []*raft.Log) uint64 {
 	if req := t.branch.received.Load(); req != nil && req.Entries[len(req.Entries)-1] == entries[len(entries)-1] {
-		t.branch.received.CompareAndSwap(req, nil) // it may be large
+		t.branch.received.CompareAndSwap(req, nil) // drop the request, which may be large
 		return req.LeaderCommitIndex
 	}
 	return 0
@@ -69,8 +69,8 @@ func (t *Transport) refusesLeader(term uint64, contradicts func() bool) bool {
 	if term >= r.CurrentTerm() && contradicts() && term >= r.CurrentTerm() { // an outdated leader proves nothing
 		t.branch.refusedTerm.Store(term)
 	}
-	// Raft's response would depose a leader with a lower term, although it may serve a restored majority. One that is
-	// merely outdated loses its quorum without the response.
+	// Raft's response would depose a leader with a lower term, although it may serve a restored majority. A leader that
+	// is merely outdated loses its quorum without the response.
 	leader, _ := t.Leader()
 	return t.Refuses(term) || leader == "" && term < min(r.CurrentTerm(), t.store.History().Last().Term)
 }

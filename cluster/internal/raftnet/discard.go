@@ -22,7 +22,7 @@ import (
 type ownEntries struct {
 	mu sync.Mutex
 	// entries is empty, or consecutive up to the log's last entry, counting a write in progress. No other leader has
-	// changed the log since the first was appended. Those at the front may be committed.
+	// changed the log since the first of them was appended. The entries at the front may be committed.
 	entries []*raft.Log
 
 	discardedIn atomic.Uint64 // the last term for which discard's result is stored
@@ -51,7 +51,7 @@ func (t *Transport) uncommitted() []*raft.Log {
 	return slices.DeleteFunc(slices.Clone(t.own.entries), func(e *raft.Log) bool { return e.Index <= committed })
 }
 
-// discardable returns the uncommitted entries from the first command.
+// discardable returns the uncommitted entries from the first command on.
 func (t *Transport) discardable() []*raft.Log {
 	entries := t.uncommitted()
 	first := slices.IndexFunc(entries, func(e *raft.Log) bool { return e.Type == raft.LogCommand })

@@ -26,8 +26,8 @@ type evidence struct {
 	expires time.Time // before any follower's election timer can fire
 }
 
-// Suspect runs an early election if the leader's process is gone. The caller has lost an established connection to
-// it. Suspect returns within the election timeout.
+// Suspect runs an early election if the leader's process is gone. The caller has lost an established connection to the
+// leader. Suspect returns within the election timeout.
 func (t *Transport) Suspect(ctx context.Context, leader raft.ServerID, addr string) {
 	r := t.raft()
 	e := &evidence{term: r.CurrentTerm(), expires: time.Now().Add(t.timeout * 3 / 4)}
@@ -74,7 +74,8 @@ func (t *Transport) hasHungUp(ctx context.Context, leader raft.ServerID) bool {
 	return true
 }
 
-// holds reports whether e is recent, and no heartbeat has refuted it. The last one may have been in transit.
+// holds reports whether e is recent, and no heartbeat has refuted it. A heartbeat that arrives just after e was found
+// does not count, because it may have been in transit.
 func (t *Transport) holds(e *evidence) bool {
 	return time.Now().Before(e.expires) && t.heardAt.Load().Before(e.found.Add(t.timeout/20))
 }
@@ -82,7 +83,8 @@ func (t *Transport) holds(e *evidence) bool {
 // canvass asks for pre-votes while the leadership is vacant, and reports whether this node should campaign.
 //
 // With five voters, the second-best candidate can also get a quorum, and would split the vote. So a candidate waits a
-// little for each reachable voter that has not granted. The best one need not wait, and the next waits longer.
+// little for each reachable voter that has not granted. The best candidate need not wait, and each worse one waits
+// longer.
 func (t *Transport) canvass(ctx context.Context, leader raft.ServerID, term uint64, vacant func() bool) bool {
 	voters := t.members().Voters()
 	if !voters.Has(t.id) {
@@ -120,8 +122,8 @@ func (t *Transport) canvass(ctx context.Context, leader raft.ServerID, term uint
 	return false
 }
 
-// solicit asks a voter for its pre-vote until it grants it, because it may not have its own evidence yet. It returns
-// false if the voter is unreachable, or its pre-vote does not allow an ordinary election.
+// solicit asks a voter for its pre-vote until the voter grants it, because the voter may not have its own evidence yet.
+// It returns false if the voter is unreachable, or its pre-vote does not allow an ordinary election.
 func (t *Transport) solicit(ctx context.Context, voter member.Member, term uint64, vacant func() bool) bool {
 	for pause := time.Millisecond; vacant(); pause = min(2*pause, t.timeout/20) {
 		last := t.store.LastEntry()
@@ -137,8 +139,8 @@ func (t *Transport) solicit(ctx context.Context, voter member.Member, term uint6
 	return false
 }
 
-// preVoteEarly adapts a request for an early election, so that Raft grants it only if the candidate is a better one
-// than this node: its log is longer, or as long and its ID lower. It returns false if the request must be refused.
+// preVoteEarly adapts a request for an early election, so that Raft grants it only if the candidate is better than this
+// node: its log is longer, or as long and its ID lower. It returns false if the request must be refused.
 //
 // All followers notice a crash together, and a split vote would cost a whole timeout. A voter without evidence grants a
 // pre-vote only once its own timeout has passed.

@@ -14,8 +14,9 @@ import (
 // transfer.
 const automaticMark = "automatic"
 
-// HandOver waits until a follower has the whole log, then tells it to campaign. The caller must append no entries
-// until the election is over, or the follower loses it. Unless automatic is set, the follower calls its Chosen.
+// HandOver waits until a follower has the whole log, then tells it to campaign. The caller must append no entries until
+// the election is over, or the follower loses the election. Unless automatic is set, the follower calls its
+// Transport.Chosen.
 //
 // It replaces Raft's LeadershipTransfer, which blocks forever on its second attempt at an unresponsive follower
 // (v1.7.3, leadershipTransfer). Raft then refuses every entry, even in later terms.
@@ -49,14 +50,15 @@ func (t *Transport) HandOver(ctx context.Context, id raft.ServerID, addr raft.Se
 func (t *Transport) StepDown(ctx context.Context, term uint64) bool {
 	select {
 	case t.received <- raft.RPC{Command: t.moveTo(term + 1), RespChan: make(chan raft.RPCResponse, 1)}:
-		t.abstainUntil.Store(time.Now().Add(3 * t.timeout)) // by when the other voters have campaigned
+		t.abstainUntil.Store(time.Now().Add(3 * t.timeout)) // by then, the other voters have campaigned
 		return true
 	case <-ctx.Done():
 		return false
 	}
 }
 
-// moveTo returns a request that makes Raft a follower in term, for which it has no call. The empty log earns no vote.
+// moveTo returns a request that makes Raft a follower in term, because Raft has no method for that. The request claims
+// an empty log, and so earns no vote.
 func (t *Transport) moveTo(term uint64) *raft.RequestVoteRequest {
 	return &raft.RequestVoteRequest{RPCHeader: t.header(), Term: term, LeadershipTransfer: true}
 }

@@ -30,7 +30,7 @@ func (t *Transport) heartbeat(rpc raft.RPC) {
 	}, nil)
 	select {
 	case t.heartbeats <- raft.RPC{Command: req, RespChan: make(chan raft.RPCResponse, 1)}:
-	default: // one is already queued
+	default: // a heartbeat is already queued
 	}
 }
 
@@ -50,26 +50,26 @@ func (t *Transport) Leader() (raft.ServerAddress, raft.ServerID) {
 	return r.LeaderWithID()
 }
 
-// heard records the response to a heartbeat that was sent at that time.
+// heard records the response to a heartbeat. sent is when the heartbeat left this node.
 func (f *follower) heard(sent time.Time, term uint64, accepted bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.heartbeatAt = time.Now()
 	f.heartbeats.add(f.heartbeatAt.Sub(sent))
-	f.roundTrip = f.heartbeats.least() // a busy machine is not a distant one
+	f.roundTrip = f.heartbeats.least() // the fastest, so that a busy machine does not seem distant
 	if accepted {
 		f.followedTerm, f.followedAt = term, sent
 	}
 }
 
-// LedAt returns the latest time at which no leader after that of term had been elected, or zero. A quorum has accepted
-// heartbeats that were sent after it.
+// LedAt returns the latest time at which term's leader is known to have had no successor, or zero. A quorum has
+// accepted heartbeats that were sent after that time.
 //
 // The result of Raft's VerifyLeader (v1.7.3) proves less: it counts nonvoters, and responses to earlier requests.
 func (t *Transport) LedAt(term uint64) time.Time {
 	var times []time.Time
 	voters, needed := t.otherVoters()
-	now := time.Now() // before the term is checked
+	now := time.Now() // read before the term is checked
 	if needed == 0 && t.checkTerm(term) == nil {
 		return now
 	}

@@ -10,9 +10,9 @@ import (
 )
 
 // A node that has no vote in its own configuration never campaigns (v1.7.3, runFollower), yet refuses candidates with a
-// shorter log. Those may still count it as a voter: they lack its removal, or have a promotion that a later leader lost.
-// If they need its vote, nobody is elected. So such a node gets only committed entries, which a voter in every quorum
-// has too.
+// shorter log. Those candidates may still count the node as a voter: they lack its removal, or have a promotion that a
+// later leader lost. If they need its vote, nobody is elected. So such a node gets only committed entries, which a
+// voter in every quorum has too.
 
 // withhold delays a request to a nonvoter or a removed node until its entries are committed.
 func (t *Transport) withhold(id raft.ServerID, req *raft.AppendEntriesRequest) error {
@@ -37,7 +37,7 @@ func (t *Transport) sendableTo(id raft.ServerID, req *raft.AppendEntriesRequest)
 }
 
 // isVoter reports whether id votes in the leader's latest configuration. Raft starts to replicate a change before it
-// reports it, so an uncommitted one in req takes precedence.
+// reports it, so an uncommitted configuration in req takes precedence.
 func isVoter(r *raft.Raft, id raft.ServerID, req *raft.AppendEntriesRequest, committed uint64) bool {
 	config := r.GetConfiguration().Configuration()
 	for _, entry := range req.Entries {

@@ -35,7 +35,7 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress,
 	if err := t.checkTerm(req.Term); err != nil {
 		return err
 	}
-	req.Peers, _ = json.Marshal(t.history()) // only numbers; Raft reads this field only in snapshots of version 0
+	req.Peers, _ = json.Marshal(t.history()) // cannot fail; Raft reads this field only in snapshots of version 0
 	ctx, stop := context.WithCancel(t.ctx)
 	sending := &transfer{data: data}
 	sending.readAt.Store(time.Now())

@@ -43,19 +43,19 @@ type stream struct {
 	follower  *follower
 	id        raft.ServerID
 	addr      raft.ServerAddress
-	header    raft.AppendEntriesRequest // what all requests have in common
-	wake      task.Signal               // of the sender
+	header    raft.AppendEntriesRequest // the fields that all requests have in common
+	wake      task.Signal               // wakes the sender
 	changed   sync.Cond                 // signals await
 
-	conn           *appendConn // nil until it is connected
+	conn           *appendConn // nil until the stream is connected
 	closed         bool
 	acked          uint64 // the follower's log matches up to this index
 	ackedAt        time.Time
-	lastWrite      time.Duration // how long the follower took for that request
+	lastWrite      time.Duration // how long the follower took for the last acknowledged request
 	sent, sentTerm uint64        // the last entry that is acknowledged or in flight
 	inFlight       []sentAppend
-	bytes          int    // in flight
-	stuckAt        uint64 // an entry that Raft must send
+	bytes          int    // the size of the requests in flight
+	stuckAt        uint64 // the index of an entry that Raft itself must send
 	pausedUntil    time.Time
 }
 
@@ -63,7 +63,7 @@ type stream struct {
 type sentAppend struct {
 	last  uint64
 	bytes int
-	full  bool // it reached the limit of bytes in flight
+	full  bool // the request reached the limit of bytes in flight
 	at    time.Time
 }
 
@@ -171,7 +171,7 @@ func (s *stream) sendNext(conn *appendConn) bool {
 	var stuckAt uint64
 	req.Entries, size, stuckAt = t.commands(req.PrevLogEntry+1, min(last, sendable), req.Term, room)
 	req.LeaderCommitIndex = t.raft().CommitIndex()
-	if t.checkTerm(req.Term) != nil { // after the reads
+	if t.checkTerm(req.Term) != nil { // checked after the reads of the log
 		return false
 	}
 
@@ -184,7 +184,7 @@ func (s *stream) sendNext(conn *appendConn) bool {
 		s.pausedUntil = time.Now().Add(pollInterval)
 		s.wake.Notify()
 	}
-	send := len(req.Entries) > 0 && s.sent == req.PrevLogEntry // otherwise Raft has sent some meanwhile
+	send := len(req.Entries) > 0 && s.sent == req.PrevLogEntry // otherwise Raft has sent entries meanwhile
 	if send {
 		s.sent, s.sentTerm, s.bytes = lastIndexOf(&req), req.Entries[len(req.Entries)-1].Term, s.bytes+size
 		if s.inFlight = append(s.inFlight, sentAppend{s.sent, size, size >= room, time.Now()}); len(s.inFlight) == 1 {
@@ -195,7 +195,8 @@ func (s *stream) sendNext(conn *appendConn) bool {
 	return !send || conn.send(&req) == nil
 }
 
-// setDeadline starts the time for the oldest request. It also ends a blocked write, because receive then closes.
+// setDeadline sets the deadline for the response to the oldest request. The deadline also ends a blocked write, because
+// receive then closes the stream.
 func (s *stream) setDeadline() {
 	var deadline time.Time
 	if len(s.inFlight) > 0 {
@@ -230,7 +231,7 @@ func (s *stream) acknowledge() {
 	took := min(now.Sub(done.at)-f.roundTrip, now.Sub(s.ackedAt))
 	f.writes.add(took)
 	if s.backlogged(took - transferTime(done.bytes)) {
-		// Raft's own request overtakes the queue with a single write, and leaves it only duplicates.
+		// Raft's own request overtakes the queue with a single write, and leaves only duplicates in the queue.
 		f.writes = samples{}
 		f.writes.add(took)
 		s.close()
@@ -256,8 +257,8 @@ func (s *stream) backlogged(write time.Duration) bool {
 }
 
 // spare reports whether a follower whose log now ends at last is nearly current, and the quorum did not need it.
-// Pausing it lets its next entries share one message and one fsync. If another follower fails or slows down, a
-// commit waits for the rest of the pause, and this one is no longer spare.
+// Pausing it lets its next entries share one message and one fsync. If another follower fails or slows down, a commit
+// waits for the rest of the pause, and this follower is no longer spare.
 func (t *Transport) spare(last uint64) bool {
 	r := t.raft()
 	return last <= r.CommitIndex() && r.LastIndex() <= last+spareLag

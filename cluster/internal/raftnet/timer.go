@@ -28,7 +28,7 @@ type electionTimer struct {
 	timeout  time.Duration               // Raft's current ElectionTimeout
 	preVote  *raft.RequestPreVoteRequest // the latest round, in which Raft sends the same request to every voter
 	granted  int                         // pre-votes in that round, including this node's
-	ordinary int                         // those of them that Raft counts
+	ordinary int                         // the granted pre-votes that Raft counts
 }
 
 // gaveUp reports whether Raft has begun a pre-vote for a later term. The caller holds e.mu.
@@ -43,7 +43,8 @@ func (t *Transport) electionTimeout(term, lastLogTerm uint64) time.Duration {
 }
 
 // failuresBefore counts the elections that failed, or whose leaders this node has missed. Every leader begins with an
-// entry, so those are the terms since that of the last entry. A skip carries the count in its remainder.
+// entry, so each term between lastLogTerm and term stands for such an election. A skip of terms carries the count in
+// the new term's remainder modulo member.TermStride.
 func failuresBefore(term, lastLogTerm uint64) uint64 {
 	return max(min(term-min(term, lastLogTerm), term%member.TermStride), 1) - 1
 }
@@ -103,7 +104,7 @@ func (t *Transport) campaignsIn(term uint64) bool {
 }
 
 // awaitsResult reports whether the election of the current term, in which this node has voted, still has time. A voter
-// with a fast disk would otherwise start the next one while the candidate waits for a slow voter.
+// with a fast disk would otherwise start the next election while the candidate waits for a slow voter.
 func (t *Transport) awaitsResult(next *raft.RequestPreVoteRequest) bool {
 	r, term := t.raft(), next.Term-1
 	if r == nil || term <= max(next.LastLogTerm, t.ledIn.Load()) {

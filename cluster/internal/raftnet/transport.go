@@ -45,11 +45,11 @@ type Transport struct {
 	logger        hclog.Logger
 	received      chan raft.RPC
 	heartbeats    chan raft.RPC            // copies of acknowledged heartbeats
-	heardAt       task.Value[time.Time]    // when the last one arrived
+	heardAt       task.Value[time.Time]    // when the last acknowledged heartbeat arrived
 	ledIn         atomic.Uint64            // see noteLeader
 	abstainUntil  task.Value[time.Time]    // see StepDown
 	evidence      atomic.Pointer[evidence] // see Suspect
-	followers     sync.Map                 // raft.ServerID to *follower
+	followers     sync.Map                 // maps raft.ServerID to *follower
 	id            raft.ServerID
 	layer         raft.StreamLayer
 	maxBytes      int                         // see LimitAppends
@@ -182,8 +182,8 @@ func (t *Transport) pass(rpc raft.RPC) {
 	}
 }
 
-// passIf hands a request to Raft at a moment when it is idle and ok holds, and waits until it is handled. A queued one
-// could follow another candidate's request, and depose that candidate.
+// passIf hands a request to Raft at a moment when Raft is idle and ok holds, and waits until the request is handled. A
+// queued request could follow another candidate's request, and depose that candidate.
 func (t *Transport) passIf(req any, ok func() bool) bool {
 	responses := make(chan raft.RPCResponse, 1)
 	for ok() {

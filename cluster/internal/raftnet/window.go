@@ -13,8 +13,8 @@ import (
 const (
 	// MaxWindow is the most entries in flight.
 	MaxWindow = 32
-	// minGap is the shortest time between entries in flight. Each costs every node an fsync and CPU time, and a shorter
-	// round trip is not worth that.
+	// minGap is the shortest time between entries in flight. Each entry costs every node an fsync and CPU time, and a
+	// shorter round trip is not worth that.
 	minGap = time.Millisecond
 )
 
@@ -88,7 +88,8 @@ func (s *samples) add(d time.Duration) {
 	s.count++
 }
 
-// least returns the shortest sample. It is zero for the first few, which may all include a dial.
+// least returns the shortest sample. It returns zero while there are only the first few samples, which may all include
+// a dial.
 func (s *samples) least() time.Duration {
 	if s.count < 3 {
 		return 0

@@ -19,7 +19,7 @@ var errMemory = errors.New("memory")
 // worker cannot watch itself, because that would change its run.
 func watchMemory(ctx context.Context, pid int, limit int64, stop context.CancelCauseFunc) {
 	for task.Sleep(ctx, 200*time.Millisecond) {
-		var size, resident int64 // in pages
+		var size, resident int64 // both in pages
 		statm, _ := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
 		if _, err := fmt.Sscan(string(statm), &size, &resident); err == nil && resident*int64(os.Getpagesize()) > limit {
 			stop(fmt.Errorf("%w: the run used more than %d MiB", errMemory, limit>>20))

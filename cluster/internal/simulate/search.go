@@ -19,7 +19,7 @@ import (
 // search hands seeds to workers, and counts the results.
 type search struct {
 	options
-	command []string // of a worker
+	command []string // the command line of a worker
 	seeded  bool     // the worker has the seeded runtime
 	out     io.Writer
 
@@ -27,7 +27,7 @@ type search struct {
 
 	mu                        sync.Mutex
 	started, done, violations int
-	cpu                       time.Duration // of the completed runs
+	cpu                       time.Duration // the CPU time of the completed runs
 	reported                  time.Time
 	excuses                   excuseCounts
 }

@@ -29,8 +29,8 @@ var workerEnv = []string{"GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=4GiB", "GODEBUG
 // result is a completed run.
 type result struct {
 	seed   uint64
-	dir    string // its files
-	cause  string // the first thing that went wrong; empty if it passed
+	dir    string // the directory with the run's files
+	cause  string // the first thing that went wrong; empty if the run passed
 	output []byte
 	cpu    time.Duration
 }
@@ -86,7 +86,7 @@ func (s *search) makeRun(seed uint64, dir string) (*result, error) {
 	return r, nil
 }
 
-// hash returns the SHA-256 of one of the run's files. A run that failed before it began has only empty ones.
+// hash returns the SHA-256 of one of the run's files. A run that failed before it began has only empty files.
 func (r *result) hash(name string) string {
 	data, _ := os.ReadFile(filepath.Join(r.dir, name))
 	return fmt.Sprintf("%x", sha256.Sum256(data))

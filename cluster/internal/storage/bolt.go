@@ -22,7 +22,7 @@ type stableDB struct{ *bbolt.DB }
 
 type keyValue struct{ key, value []byte }
 
-// synced completes the opening of a Bolt file. Bolt does not sync the directory entry of a new one.
+// synced completes the opening of a Bolt file. Bolt does not sync the directory entry of a new file.
 func synced(path string, file io.Closer, err error) error {
 	if err == nil {
 		if err = durable.SyncDir(filepath.Dir(path)); err != nil {
@@ -85,7 +85,7 @@ func checkBoltMeta(path string) error {
 	}
 	defer f.Close()
 	if platform.TryLockShared(f) != nil {
-		return nil // in use; opening it reports that
+		return nil // the file is in use, and opening it will report that
 	}
 	info, err := f.Stat()
 	if err != nil || info.Size() == 0 {

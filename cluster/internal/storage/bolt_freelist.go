@@ -20,11 +20,11 @@ type boltPage struct {
 	Overflow    uint32
 }
 
-// The rest of that format.
+// The other constants of bbolt's file format.
 const (
 	boltHeaderBytes, boltElementBytes  = 16, 16
 	boltBranch, boltLeaf, boltFreelist = 0x01, 0x02, 0x10 // types of page
-	boltBucketFlag                     = 0x01             // of a leaf's element
+	boltBucketFlag                     = 0x01             // a flag of a leaf's element
 )
 
 // boltFile finds pages that a Bolt file uses twice.
@@ -35,7 +35,7 @@ type boltFile struct {
 }
 
 // checkFreelist rejects a Bolt file whose freelist has a page that is in use, repeated or missing. The list has no
-// checksum, and Bolt trusts it, so a later write would panic or overwrite data. Bolt's own Tx.Check does not serve,
+// checksum, and Bolt trusts it, so a later write would panic or overwrite data. Bolt's own Tx.Check is no substitute,
 // because it reads the memory map in a new goroutine, where a corrupt offset kills the process.
 func checkFreelist(file io.ReaderAt, size int64) error {
 	f := boltFile{ReaderAt: file}
@@ -51,7 +51,7 @@ func checkFreelist(file io.ReaderAt, size int64) error {
 		meta = other
 	}
 	if meta.Freelist == math.MaxUint64 {
-		return nil // none is stored, so Bolt derives it from the tree
+		return nil // no freelist is stored, so Bolt derives it from the tree
 	}
 	f.claimed = make([]bool, min(meta.Pages, uint64(size)/f.pageSize))
 	if err := f.claimTree(meta.Root); err != nil {

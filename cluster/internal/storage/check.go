@@ -11,7 +11,8 @@ import (
 	"github.com/highwater/highwater/internal/durable"
 )
 
-// CheckDir returns those errors of Open that show without opening a file, which a running node would have locked.
+// CheckDir returns the errors of Open that can be detected without opening a file, which a running node would have
+// locked.
 func CheckDir(dir string, kind Kind) error {
 	if err := cmp.Or(checkAccess(dir), checkFiles(dir)); err != nil {
 		return fmt.Errorf("--data-dir: %w", err)

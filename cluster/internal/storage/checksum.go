@@ -15,8 +15,8 @@ import (
 )
 
 // Neither raft-wal nor Bolt verifies what it reads. A flipped bit would make a replica diverge or vote twice,
-// so entries, term, vote and snapshot metadata get a CRC-32C. It is stored where older versions do not look,
-// and values without one are accepted.
+// so entries, term, vote and snapshot metadata get a CRC-32C. The checksum is stored where older versions do
+// not look, and values without one are accepted.
 
 var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)

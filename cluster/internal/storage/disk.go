@@ -42,7 +42,7 @@ func (s *Store) nextSnapshot() int64 {
 	var largest, written int64
 	_ = filepath.WalkDir(filepath.Join(s.dir, snapshotDir), func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
-			return nil // it may have been deleted
+			return nil // the file may have been deleted
 		}
 		if info, err := os.Stat(path); err != nil {
 			return nil

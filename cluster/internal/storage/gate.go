@@ -20,7 +20,7 @@ const StallTimeout = 2 * time.Second
 type writeGate struct {
 	logger  hclog.Logger
 	hook    func() error
-	stalled atomic.Int32 // writes pending for longer than StallTimeout
+	stalled atomic.Int32 // the number of writes pending for longer than StallTimeout
 	recent  recentWrites
 
 	mu     sync.Mutex
@@ -69,8 +69,8 @@ func (w *writeGate) fail(err error) {
 	}
 }
 
-// Stalled reports whether a write is stalled or has failed. The node must then send no Raft traffic:
-// heartbeats need no disk, so it would pass for a working leader or follower.
+// Stalled reports whether a write is stalled or has failed. The node must then send no Raft traffic: heartbeats need no
+// disk, so the node would pass for a working leader or follower.
 func (s *Store) Stalled() bool { return s.gate.stalled.Load() > 0 || s.gate.failed.Load() != nil }
 
 // OnFailure sets the function that receives the first failure, at once if it has already happened. The

@@ -14,7 +14,7 @@ import (
 func HasData(dir string) (bool, error) {
 	end, err := os.Stat(filepath.Join(dir, logEndFile))
 	switch {
-	case errors.Is(err, fs.ErrNotExist): // the directory is unused, has lost files, or predates that one
+	case errors.Is(err, fs.ErrNotExist): // the directory is unused, has lost files, or predates the log-end file
 		return hasEntries(dir)
 	case err != nil:
 		return false, err

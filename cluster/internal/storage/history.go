@@ -16,7 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/durable"
 )
 
-// keptSkips is how many skips of terms a history covers. It travels in every handshake.
+// keptSkips is how many skips of terms a history covers. A history travels in every handshake.
 const keptSkips = 32
 
 // history is what the node knows about its branch of the log, even after compaction. Reading it needs no disk.
@@ -25,7 +25,7 @@ const keptSkips = 32
 // acknowledged nothing of that branch, and another branch may need it for a quorum.
 type history struct {
 	changing  task.Lock
-	skips     member.History // as stored
+	skips     member.History // the entries around each skip of terms, as stored
 	committed member.Entry   // the log has been searched for skips up to here
 	known     atomic.Pointer[member.History]
 	last      atomic.Pointer[member.Entry]
@@ -54,7 +54,7 @@ func (s *Store) openHistory() error {
 // in the middle of its installation.
 func (s *Store) TrimHistory() error {
 	var committed uint64
-	for _, e := range s.History() { // the commit index can be behind skips that the log has
+	for _, e := range s.History() { // the commit index can be behind the skips in the log
 		if s.entry(e.Index) == e {
 			committed = max(committed, e.Index)
 		}
@@ -89,7 +89,7 @@ func (s *Store) SnapshotLoaded() (err error) {
 	return errors.Join(err, s.Commit(0))
 }
 
-// entry returns zero unless the log has that index.
+// entry returns the index and term of the log's entry at index, or zero if the log lacks it.
 func (s *Store) entry(index uint64) member.Entry {
 	var e raft.Log
 	if index == 0 || s.Log.GetLog(index, &e) != nil {

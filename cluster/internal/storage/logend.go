@@ -29,7 +29,7 @@ const (
 // high: they are lowered durably before entries are deleted.
 type logEnd struct {
 	*os.File
-	pending atomic.Uint64 // from SetCommitted
+	pending atomic.Uint64 // the last index given to SetCommitted
 
 	mu              sync.Mutex
 	last, committed uint64
@@ -76,7 +76,8 @@ func appendRecord(b []byte, index uint64) []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b[len(b)-8:], castagnoli))
 }
 
-// lower must be called before the entries from first to last are deleted.
+// lower durably lowers the recorded end of the log, if the entries from first to last include it. It must be called
+// before those entries are deleted.
 func (e *logEnd) lower(log raft.LogStore, first, last uint64) error {
 	begin, end, err := bounds(log)
 	if err != nil || last < end {

@@ -14,10 +14,10 @@ import (
 	"github.com/highwater/highwater/internal/hint"
 )
 
-// openFiles are the files that the store keeps open. Writes to one succeed after it has been deleted or replaced, but
-// the next start would not find them.
+// openFiles are the files that the store keeps open. Writes to such a file succeed after it has been deleted or
+// replaced, but the next start would not find them.
 type openFiles struct {
-	files sync.Map // from path to fs.FileInfo, as it was when opened
+	files sync.Map // maps each path to its fs.FileInfo, as of when it was opened
 }
 
 // add records a file that has just been opened.
@@ -40,10 +40,11 @@ func (o *openFiles) paths() (all []string) {
 	return all
 }
 
-// changed reports whether an open file is no longer at its path, or has been truncated. None of them ever shrinks.
+// changed reports whether an open file is no longer at its path, or has been truncated. The store never shrinks these
+// files.
 func (o *openFiles) changed(path string) (missing, replaced bool) {
 	now, err := os.Stat(path)
-	value, _ := o.files.Load(path) // read second, in case the store has just deleted it
+	value, _ := o.files.Load(path) // read after the Stat, in case the store has just deleted the file
 	opened, open := value.(fs.FileInfo)
 	switch {
 	case !open:
@@ -75,7 +76,7 @@ func (s *Store) CheckPresent() error {
 		if (errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)) && s.Snapshots.newestDir.Load() == newest {
 			if durable.MakeDir(s.Snapshots.dir) == nil {
 				if newest == nil {
-					return nil // it was empty
+					return nil // the directory had no snapshot
 				}
 				s.replaceCorrupt(path, err)
 			}
@@ -85,8 +86,8 @@ func (s *Store) CheckPresent() error {
 	return nil
 }
 
-// checkOpen is CheckPresent for some open files. The store checks one before it creates a file next to it, which would
-// otherwise end up somewhere else.
+// checkOpen is CheckPresent for some open files. The store checks an open file before it creates a file next to it,
+// because the new file could otherwise end up somewhere else.
 func (s *Store) checkOpen(paths ...string) (err error) {
 	for _, path := range paths {
 		switch missing, replaced := s.open.changed(path); {

@@ -27,13 +27,13 @@ type Snapshots struct {
 	store *Store
 	dir   string
 
-	// Exclusive must be held while the node takes a snapshot, until Raft has recorded it. If it finished
-	// after a newer one was installed, Raft would take the older index for its last and vote for candidates
-	// that lack acknowledged entries (raft v1.7.3, setLastSnapshot).
+	// Exclusive must be held while the node takes a snapshot, until Raft has recorded it. If that snapshot finished
+	// after a newer one was installed, Raft would take the older index for its last and vote for candidates that lack
+	// acknowledged entries (raft v1.7.3, setLastSnapshot).
 	Exclusive task.Lock
 	refused   task.Signal
 
-	newestDir atomic.Pointer[string] // of the snapshot that the next start needs, if any
+	newestDir atomic.Pointer[string] // the directory of the snapshot that the next start needs, if any
 
 	mu         sync.Mutex
 	installing *Installation
@@ -42,8 +42,8 @@ type Snapshots struct {
 // Installation describes what happened to a received snapshot.
 type Installation struct {
 	index, term uint64
-	dir         string // where it is stored, once Raft has created it
-	Covered     bool   // not installed: the node already has all of it
+	dir         string // where the snapshot is stored, once Raft has created it
+	Covered     bool   // not installed, because the node already has all of the snapshot
 	Diverged    bool   // the log reached the snapshot's index with different entries
 }
 
@@ -96,7 +96,7 @@ func removePartial(dir string) error {
 }
 
 // Install calls install, which passes a received snapshot to Raft, waits for the response, and reports whether that is
-// an error. It fails without calling it while the node is taking a snapshot.
+// an error. It fails without calling install while the node is taking a snapshot.
 //
 // Raft keeps a snapshot that it has stored but could not install. The node would take it for part of its state, and
 // acknowledge the leader's next copy without installing it. So Install deletes it.
@@ -107,7 +107,7 @@ func (s *Snapshots) Install(index, term uint64, install func() (failed bool)) (I
 	}
 	defer s.Exclusive.Unlock()
 	select {
-	case <-s.refused: // no longer waiting
+	case <-s.refused: // clear the signal: the leader's snapshot is no longer waiting
 	default:
 	}
 	in := &Installation{index: index, term: term}
@@ -131,7 +131,8 @@ func (s *Snapshots) Install(index, term uint64, install func() (failed bool)) (I
 // Refused has a value if Install has refused a snapshot, and none has been let through since.
 func (s *Snapshots) Refused() <-chan struct{} { return s.refused }
 
-// discard deletes a finished snapshot. It renames it first, so that a crash leaves all of it or an unfinished one.
+// discard deletes a finished snapshot. It renames the directory first, so that a crash leaves either the whole snapshot
+// or one that counts as unfinished.
 func (s *Snapshots) discard(dir string) error {
 	if err := os.Rename(dir, dir+".tmp"); err != nil {
 		return err
@@ -217,8 +218,8 @@ func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return meta, r, err
 }
 
-// checksumSink adds the metadata checksum to a finished snapshot and deletes a failed one. Raft v1.7.3 would
-// leave it behind and keep a full disk full.
+// checksumSink adds the metadata checksum to a finished snapshot and deletes a failed one. Raft v1.7.3 would leave a
+// failed snapshot behind and keep a full disk full.
 type checksumSink struct {
 	raft.SnapshotSink
 	dir   string

@@ -91,9 +91,9 @@ type Store struct {
 	onCorrupt func()
 	shortEnds task.Value[[]uint64] // see ShortSegments
 
-	record   task.Value[record] // as on disk
+	record   task.Value[record] // the identity record, as on disk
 	updating task.Lock          // held while record changes
-	nodeID   task.Value[string] // as given at this start
+	nodeID   task.Value[string] // the node ID given at this start
 }
 
 // Exists reports whether dir holds a node's data.

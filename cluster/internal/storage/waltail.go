@@ -115,7 +115,7 @@ const (
 
 // walTail describes the last segment.
 type walTail struct {
-	entries uint64 // committed
+	entries uint64 // the number of entries up to the last commit frame
 	end     int64  // where the last commit ends; 0 if there is none
 	sealed  bool   // the last commit covers an index
 	index   int64  // where that index's offsets begin
@@ -123,10 +123,10 @@ type walTail struct {
 
 // walCommit is a commit frame.
 type walCommit struct {
-	start, end int64 // the bytes that it covers; the frame itself is at end
+	start, end int64 // the bytes that the commit covers; the frame itself is at end
 	crc        uint32
 	entries    uint64
-	index      int64 // 0 if it covers no index
+	index      int64 // where the index's offsets begin; 0 if the commit covers no index
 }
 
 func (c walCommit) corrupt(f io.ReaderAt) (bool, error) {

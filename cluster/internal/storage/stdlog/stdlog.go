@@ -12,7 +12,7 @@ package stdlog
 
 import (
 	"log"
-	_ "log/syslog" // for the order
+	_ "log/syslog" // imported for the order of initialization
 
 	"github.com/highwater/highwater/cluster/internal/storage/stdlog/saved"
 )

@@ -5,7 +5,7 @@ package saved
 import (
 	"io"
 	"log"
-	_ "net" // for the order
+	_ "net" // imported for the order of initialization
 	"os"
 	"reflect"
 )
