@@ -17,7 +17,7 @@ type Outcome struct {
 	Now int64
 	// Results has one element for each command, in order.
 	Results []Result
-	// Settled lists the waits that the entry ended, in order. Each node looks here for those of its own clients.
+	// Settled lists the waits that the entry ended, in order. Each node looks here for the waits of its own clients.
 	Settled []Settled
 	// Happened counts the entry's events by type. It is nil if there are none.
 	Happened map[lease.EventType]int
@@ -82,7 +82,8 @@ func (s *State) execute(c Command) Result {
 		return Result{Err: full}
 	}
 	r := s.run(c, t.level)
-	// Without room, only a removal is stored. A failure, or a batch of renewals and releases, can run again.
+	// If the owner has no room for another key, only the result of a removal is stored. A failure, or a batch of
+	// renewals and releases, can run again.
 	if !isFinal(r) || full != nil && (r.Err != nil || r.Batch != nil) {
 		return r
 	}

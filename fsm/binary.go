@@ -179,7 +179,7 @@ func (r *reader) upTo(limit uint64) uint64 {
 	return n
 }
 
-// valid fails with err, unless that is nil.
+// valid records err as the reader's error, unless err is nil.
 func (r *reader) valid(err error) {
 	if r.err == nil && err != nil {
 		r.fail("%w", err)

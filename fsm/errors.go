@@ -8,8 +8,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// refuse builds a rejection. If it can be stored under an idempotency key, as every result in a batch can, its text
-// is replicated state and belongs in package storedtext.
+// refuse builds a rejection. If the rejection can be stored under an idempotency key, as every result in a batch can,
+// its text is replicated state and belongs in package storedtext.
 func refuse(code lease.Code, format string, args ...any) *lease.Error {
 	return &lease.Error{Code: code, Detail: fmt.Sprintf(format, args...)}
 }

@@ -11,7 +11,7 @@ import (
 const (
 	answerError = 1
 	answerData  = 2 // leases, waiters, sequences, sessions, token, floor, index, flags
-	answerPool  = 3 // the same, with a limit after each waiter; only if one has a limit, and so since levelPools
+	answerPool  = 3 // like answerData, with a limit after each waiter; used only if a waiter has one (since levelPools)
 )
 
 // The flags of an answer.

@@ -7,15 +7,16 @@ import (
 	"time"
 )
 
-// shortTTL is the TTL, in ms, up to which a backup's lease counts as being renewed, even if it had not been yet.
+// shortTTL is the TTL, in ms, up to which a backup's lease counts as being renewed, even if it had not been renewed
+// yet.
 const shortTTL = 60_000
 
 // KeptLeases calls each with further chunks to stage, with which a restore into an empty state keeps the leases of a
 // backup. in is the backup's snapshot, which [ScanSnapshot] must have accepted. takenAt and now are by the wall clock.
 //
-// A lease that was being renewed lasts one whole TTL, because its holder may have renewed it until just now. So does one
-// on a session, or with a TTL of at most a minute. Any other keeps its deadline: a finished reservation that returned
-// would keep its next job from being queued.
+// A lease that was being renewed lasts one whole TTL, because its holder may have renewed it until just now. So does a
+// lease on a session, or with a TTL of at most a minute. Any other lease keeps its deadline: a finished reservation
+// that returned would keep its next job from being queued.
 func KeptLeases(in io.Reader, takenAt, now time.Time, each func(chunk []byte) error) error {
 	backup, r := loader{State: New()}, &snapshotReader{r: bufio.NewReaderSize(in, 64<<10)}
 	if _, err := r.header(); err != nil {

@@ -20,8 +20,8 @@ type Info struct {
 	Keys      int // stored idempotency keys
 	Sequences int
 	Frozen    int // sequences that are frozen
-	// Size is the estimated memory of the state without history and events, in bytes. Capacity is its limit,
-	// which follows from Budget (see SetBudget). Both are zero if there is none.
+	// Size is the estimated memory of the state without history and events, in bytes. Capacity is its limit, which
+	// follows from Budget (see SetBudget). Capacity and Budget are zero if there is no budget.
 	Size, Capacity, Budget int64
 	// Position is the position after the last event. Its generation is zero until there is a floor.
 	Position lease.EventID
@@ -80,7 +80,7 @@ func (s *State) Info() Info {
 	}
 	if i.Budget != 0 && i.Size > i.Capacity/2 {
 		if expires, ok := s.keys.lastExpiry(); ok {
-			at(expires + 1) // or an idle cluster would stay full
+			at(expires + 1) // without this deadline, an idle cluster would stay full
 		}
 	}
 	if s.now < s.grantsFrom {
@@ -89,7 +89,7 @@ func (s *State) Info() Info {
 	return i
 }
 
-// IsFull reports whether the state has reached its memory budget, for all API keys or for those that use most of it.
+// IsFull reports whether the state has reached its memory budget, for all API keys or for the keys that use most of it.
 func (m *Machine) IsFull() bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

@@ -127,7 +127,7 @@ func (i inspector) Prefixes(prefix string, limit int) (out inspect.Prefixes) {
 			if nested {
 				group := prefix + segment + "/"
 				out.Prefixes = append(out.Prefixes, inspect.Prefix{Prefix: group, Leases: s.countLeases(group)})
-				from, more = group+maxByte, true // skip its leases
+				from, more = group+maxByte, true // skip the group's leases
 			}
 			return !nested
 		})
@@ -166,7 +166,7 @@ func (i inspector) History(resource string, limit int) (grants []lease.TokenInfo
 func (i inspector) MinHold(token lease.Token) (left time.Duration) {
 	i.read(func(s *State) {
 		if m, ok := s.minHolds.Get(token); ok {
-			left = millis(max(m.until-s.now, 1)) // it lasts through its last millisecond
+			left = millis(max(m.until-s.now, 1)) // a hold lasts through its last millisecond
 		}
 	})
 	return left

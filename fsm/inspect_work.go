@@ -10,7 +10,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// walkTokens visits the live leases in the order of their tokens. Each lease is valid until the next one.
+// walkTokens visits the live leases in the order of their tokens. Each lease is valid only until the next lease is
+// visited.
 func walkTokens(s *State, from lease.Token, visit func(lease.Token, *liveLease) bool) {
 	var h liveLease
 	for key, record := range s.leases.byToken.From(tokenKey(from)) {
@@ -21,7 +22,7 @@ func walkTokens(s *State, from lease.Token, visit func(lease.Token, *liveLease) 
 	}
 }
 
-// workResources counts the resources of a lease that are not records, such as that of a named run.
+// workResources counts a lease's resources, except for records such as the record of a named run.
 func (h *liveLease) workResources() (n int) {
 	for _, name := range h.resources {
 		if _, isRecord := once.Describe(name, []byte(h.metadata)); !isRecord {
@@ -31,8 +32,8 @@ func (h *liveLease) workResources() (n int) {
 	return n
 }
 
-// HeldForWork counts the held resources, without records. It also returns the time until their leases and lock delays
-// are over, if none is renewed or released. Log entries are applied during the call.
+// HeldForWork counts the held resources, except for records such as those of named runs. It also returns the time until
+// their leases and lock delays are over, if none is renewed or released. Log entries are applied during the call.
 func (m *Machine) HeldForWork() (resources int, longest time.Duration) {
 	scan(inspector{m}, 0, walkTokens, func(s *State, _ lease.Token, h *liveLease) bool {
 		if n := h.workResources(); n > 0 {
@@ -47,7 +48,7 @@ func (m *Machine) HeldForWork() (resources int, longest time.Duration) {
 // the console's polls need not parse the metadata of every lease again.
 type restoredWork struct {
 	mu         sync.Mutex
-	generation lease.Generation // of the state that was scanned
+	generation lease.Generation // the generation of the state that was scanned
 	tokens     []lease.Token
 }
 

@@ -21,14 +21,14 @@ type Command interface {
 type resumable interface {
 	// check validates the command. It precedes both apply and resume.
 	check(*State) *lease.Error
-	// resume executes a retry, which takes over that waiter or lease.
+	// resume executes a retry, which takes over the waiter or lease to which the key refers.
 	resume(*State, requestRef) Result
 }
 
 // operation is what all commands of one kind have in common.
 type operation struct {
 	kind   byte
-	level  int // the lowest feature level that has it
+	level  int // the lowest feature level that has the operation
 	origin origin
 	effect effect
 	retry  retry
@@ -56,7 +56,7 @@ const (
 	repeatable              // may always be repeated
 )
 
-// decoders holds the decoder of each kind. It gets the reader by value, which keeps that off the heap.
+// decoders holds the decoder of each kind. A decoder gets the reader by value, which keeps the reader off the heap.
 var decoders [256]func(reader) (Command, error)
 
 // define declares an operation. Every trait is a parameter, so that none can be forgotten. The kind is the first byte
@@ -100,8 +100,8 @@ func (t Traits) Grants() bool { return t.effect == issues }
 // PausesGrants reports whether the command can make the state refuse grants for a while, as a new floor does.
 func (t Traits) PausesGrants() bool { return t.pauses }
 
-// Urgent reports whether the command only renews or releases. It may overtake others, because its sender has already
-// seen the grant, and a delay can cost a lease.
+// Urgent reports whether the command only renews or releases. Such a command may overtake others, because its sender
+// has already seen the grant, and a delay can cost a lease.
 func (t Traits) Urgent() bool {
 	return t.effect == addsNothing &&
 		(t.kind == opRenew.kind || t.kind == opRelease.kind || t.kind == opRenewSession.kind || t.kind == batchKind)

@@ -15,7 +15,7 @@ import (
 type Acquire struct {
 	Resources []string // 1 to lease.MaxResources, in request order
 	Holder    string
-	TTL       int64 // 0 with Session
+	TTL       int64 // 0 if Session is set
 	Metadata  []byte
 	Session   lease.SessionID
 	Wait      int64
@@ -63,7 +63,7 @@ func (c Acquire) encode(w writer, level int) writer {
 		w = w.int(int64(c.Limit)).int(int64(c.MinHold))
 	}
 	return w.int(c.TTL).int(c.Wait).int(c.LockDelay).raw(c.Request[:]).optionalSessionID(c.Session).
-		bytes(c.Metadata, lease.MaxMetadata). // before the strings, whose shared copy would keep it in memory
+		bytes(c.Metadata, lease.MaxMetadata). // before the strings, whose shared copy would keep the metadata in memory
 		resources(c.Resources).string(c.Holder, lease.MaxHolder).string(c.Node, maxNode).
 		key(c.Key).caller(c.Caller, level)
 }
@@ -235,8 +235,8 @@ func (s *State) requestIDTaken(c *Acquire) bool {
 	return of.key != c.Key.Text || of.owner != c.Caller.Name
 }
 
-// Abandon reports that a request's client has gone. Its waiter leaves the queue, or its lease ends if that is indexed
-// by request ID (liveLease.queued). It does nothing if there is neither, or if a retry has taken them over.
+// Abandon reports that a request's client has gone. Its waiter leaves the queue, or its lease ends if the lease is
+// indexed by request ID (liveLease.queued). It does nothing if there is neither, or if a retry has taken them over.
 type Abandon struct{ Request lease.RequestID }
 
 var opAbandon = define(12, 1, anyNode, addsNothing, repeatable, func(r reader) (Command, error) {

@@ -7,7 +7,7 @@ import (
 )
 
 // Batch runs up to lease.MaxOperations commands in order, each with its own result: Acquire without a wait, Renew,
-// Release and Next. Its Key and Caller replace theirs.
+// Release and Next. The batch's Key and Caller replace those of the commands.
 type Batch struct {
 	Commands []Command
 	Key      lease.Key
@@ -58,8 +58,8 @@ var opBatch = define(batchKind, 1, anyNode, addsNothing, repeatable, func(r read
 	return r.command(Batch{Commands: commands, Key: r.key(), Caller: r.caller()})
 })
 
-// traits combines those of the commands. Without an idempotency key, a retry would find a repeated acquire held, and
-// a renewal that precedes its release lost.
+// traits combines the traits of the batch's commands. Without an idempotency key, a retry would find the resource of an
+// acquire held, and would find a lease lost if the batch renews and then releases it.
 func (c Batch) traits() Traits {
 	t := opBatch.keyed(c.Key, c.Caller)
 	var roles batchRole
@@ -97,7 +97,7 @@ func (c Batch) apply(s *State) Result {
 	r := Result{Batch: make([]Result, len(c.Commands))}
 	for i, one := range c.Commands {
 		r.Batch[i] = one.(batchable).applyInBatch(s, c.Caller)
-		s.grantWaiters() // a waiter gets what this command freed before the next one can
+		s.grantWaiters() // a waiter gets what this command freed, before the next command can take it
 	}
 	return r
 }

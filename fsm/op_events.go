@@ -9,7 +9,8 @@ import (
 )
 
 // Events reads up to Limit events after a position, filtered by resource prefix and, if any are given, by types. The
-// answer can have fewer although more exist; continue from its Next. It is local.
+// answer can have fewer although more exist; continue from its Next. The query is local: it is never forwarded to the
+// leader.
 type Events struct {
 	After  lease.EventID
 	Prefix string

@@ -2,12 +2,12 @@ package fsm
 
 import "github.com/highwater/highwater/lease"
 
-// SetFloor gives a new cluster its token floor, and does nothing if there is one. Grants start Delay later, because
-// an automatic floor is up to a second ahead of the clock, and an earlier generation may have used that range.
+// SetFloor gives a new cluster its token floor, and does nothing if the cluster has a floor. Grants start Delay later,
+// because an automatic floor is up to a second ahead of the clock, and an earlier generation may have used that range.
 type SetFloor struct {
 	Floor      lease.Token
 	Delay      int64
-	Generation lease.Generation // of the events from now on
+	Generation lease.Generation // the generation of the events from now on
 }
 
 var opSetFloor = define(1, 1, leaderOnly, addsNothing, repeatable, func(r reader) (Command, error) {
@@ -55,7 +55,7 @@ func (c RaiseFloor) apply(s *State) Result {
 	if !s.floorSet {
 		return Result{Err: s.checkGranting()}
 	}
-	s.unprotected = "" // the operator has dealt with it
+	s.unprotected = "" // the operator has dealt with the possible rollback
 	if s.counter >= c.AtLeast {
 		return Result{}
 	}

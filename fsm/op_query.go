@@ -9,8 +9,8 @@ import (
 
 // Query is a read of the state. It changes nothing, not even the time.
 //
-// Each query is defined in one place: its struct and its answer method. One that a follower can forward to the leader
-// also has an encode method and a call of defineQuery. The others are local: a node runs them on its own state.
+// Each query is defined in one place: its struct and its answer method. A query that a follower can forward to the
+// leader also has an encode method and a call of defineQuery. The others are local: a node runs them on its own state.
 type Query interface{ answer(*State) Answer }
 
 // Answer is the result of a query. If Err is nil, the fields for the query's kind are set.
@@ -36,7 +36,7 @@ func (s *State) Query(q Query) Answer { return q.answer(s) }
 
 var queryDecoders [256]func(reader) (Query, error)
 
-// defineQuery registers the decoder of a kind, and returns the kind. That is the first byte of the encoding, and is
+// defineQuery registers the decoder of a kind, and returns the kind. The kind is the first byte of the encoding, and is
 // never reused.
 func defineQuery(kind byte, decode func(reader) (Query, error)) byte {
 	if queryDecoders[kind] != nil {
@@ -70,7 +70,8 @@ func (r *reader) query(q Query) (Query, error) {
 	return q, nil
 }
 
-// list returns one page of the visible values; if visible is nil, all are. add reports whether the page has room left.
+// list returns one page of the visible values; if visible is nil, all values are visible. add reports whether the page
+// has room left.
 func list[V any](
 	ascend func(string, func(string, V) bool), p lease.Page, visible func(V) bool, add func(*Answer, string, V) bool,
 ) (a Answer) {

@@ -59,7 +59,7 @@ func (c CreateSession) apply(s *State) Result {
 // RenewSession is a session's heartbeat.
 type RenewSession struct {
 	ID     lease.SessionID
-	TTL    int64 // 0: the session's own
+	TTL    int64 // 0 means the session's own TTL
 	Caller lease.Caller
 }
 

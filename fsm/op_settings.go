@@ -1,6 +1,7 @@
 package fsm
 
-// RaiseLevel reports that every member supports a feature level. It applies from the next command, and never falls.
+// RaiseLevel reports that every member supports a feature level. The level applies from the next command, and never
+// falls.
 type RaiseLevel struct{ Level int }
 
 var opRaiseLevel = define(16, 1, leaderOnly, addsNothing, repeatable, func(r reader) (Command, error) {

@@ -8,11 +8,11 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// The result that an idempotency key stores is in the format of AppendResult. Since LevelTenants, that of a batch
-// is resultCompactBatch followed by one varint per operation. Its low bits are a kind, and the rest is a number.
+// The result that an idempotency key stores is in the format of AppendResult. Since LevelTenants, the result of a batch
+// is resultCompactBatch followed by one varint per operation. A varint's low bits are a kind, and the rest is a number.
 // Names are omitted, because a retry repeats them.
 const (
-	compactDone  = 0 // zero
+	compactDone  = 0 // the number is zero
 	compactLease = 1 // token minus the previous token
 	compactRange = 2 // first value minus the previous range's last; then last minus first
 	compactOther = 3 // bytes that AppendResult's encoding shares with the previous such result; then the rest
@@ -28,7 +28,7 @@ func storedResult(r Result, level int) string {
 	return string(AppendResult(make([]byte, 0, 128), brief(r)))
 }
 
-// brief reduces leases and sessions to their identities. A retry gets their state at that time.
+// brief reduces leases and sessions to their identities. A retry gets their state as of the retry.
 func brief(r Result) Result {
 	r.Lease = lease.Lease{Resource: r.Lease.Resource, Token: r.Lease.Token}
 	r.Session = lease.Session{ID: r.Session.ID}

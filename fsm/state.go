@@ -19,7 +19,7 @@ type State struct {
 	minHolds   btree.Map[lease.Token, *minHold]
 	waiters    btree.Map[uint64, *waiter]  // by arrival
 	sequences  btree.Map[string, sequence] // by name
-	frozen     int                         // how many of them are frozen
+	frozen     int                         // how many sequences are frozen
 	creators   btree.Map[string, string]   // API key names, by sequence
 	tombstones btree.Map[uint64, sequence] // deleted sequences, by nameHash
 	keys       keyTable
@@ -49,7 +49,7 @@ type State struct {
 type entryEffects struct {
 	wall      int64  // the leader's wall clock, Unix ms
 	v1        bool   // the entry has version 1
-	lastEvent uint32 // the number of its last event
+	lastEvent uint32 // the number of the entry's last event
 	settled   []Settled
 	freed     []string                // resources whose first waiters may be grantable
 	happened  map[lease.EventType]int // event counts

@@ -12,7 +12,8 @@ func (s *State) setKey(k *keyRecord) {
 	s.usage.charge(k.owner, k.usage())
 }
 
-// isFinal reports whether a result is stored under its idempotency key. Errors that a retry may not get are not.
+// isFinal reports whether a result is stored under its idempotency key. An error is not stored if a retry might not get
+// it again.
 func isFinal(r Result) bool {
 	if r.Err == nil {
 		return true
@@ -31,7 +32,8 @@ func (s *State) storeResult(k *keyRecord, r Result) {
 	k.result = storedResult(r, s.level)
 }
 
-// refundKey returns the key of a lease or waiter, if it has one. The caller must store it again or remove it.
+// refundKey returns the idempotency key of a lease or waiter, if it has one, and refunds the key's usage to its owner.
+// The caller must store the key again or remove it.
 func (s *State) refundKey(a *acquisition) (k keyRecord, ok bool) {
 	if a.key == "" {
 		return k, false

@@ -79,7 +79,8 @@ func (s *State) checkMemory(owner string) *lease.Error {
 	return err
 }
 
-// checkKeyLimits refuses a new idempotency key.
+// checkKeyLimits refuses a new idempotency key to an owner that has reached a limit on keys, stored responses
+// or memory.
 func (s *State) checkKeyLimits(owner string) *lease.Error {
 	own, total := s.usage.of(owner), s.usage.total
 	if s.level < LevelTenants {

@@ -91,7 +91,7 @@ func (s *State) dequeue(w *waiter, reason lease.Reason) {
 		switch {
 		case w.limit == 0:
 			s.markFreed(name)
-		case s.stalled: // otherwise it was first in line for no vacant slot
+		case s.stalled: // unless grants are stalled, the waiter was not first in line for any vacant slot
 			s.markPoolFreed(name, int(w.limit))
 		}
 		s.emit(event{kind: lease.EventLeft, resource: name, holder: w.holder, reason: string(reason)})
@@ -109,7 +109,7 @@ func (s *State) expireWait(w *waiter) Result {
 // waitEndedError returns the error for a waiter that has left the queue without a grant.
 func (s *State) waitEndedError(w *waiter) *lease.Error {
 	err := s.blockedError(w.resources, int(w.limit))
-	if err == nil { // it became free in this entry
+	if err == nil { // the resource became free in this entry
 		err = refuse(lease.CodeLeaseHeld, storedtext.FreedTooLate)
 		err.Reason, err.RetryAfter = lease.ReasonHeld, time.Second
 	}
@@ -179,7 +179,8 @@ func (s *State) grantWaiters() {
 	}
 }
 
-// grantSlot gives a waiter of a pool its slot, if it is next. It returns the waiter that is next then, or zero.
+// grantSlot gives a waiter of a pool its slot, if that waiter is next. It returns the arrival number of the waiter that
+// is next afterwards, or zero.
 func (s *State) grantSlot(w *waiter) (next uint64) {
 	pool := w.resources[0]
 	next, at := s.nextInPool(pool)
@@ -197,10 +198,10 @@ func (s *State) grantSlot(w *waiter) (next uint64) {
 }
 
 // grantWaiter grants resources to a waiter whose turn has come, or leaves it stalled at a temporary limit. It reports
-// false if it has rejected the waiter and the resources go to the next one at once.
+// false if it has rejected the waiter and the resources go to the next waiter at once.
 func (s *State) grantWaiter(w *waiter, resources []string) bool {
 	if err := s.checkLeaseQuota(&w.acquisition, w.leaseQuota); err != nil {
-		s.reject(w, err) // left at the head, it would block other API keys
+		s.reject(w, err) // left at the head, the waiter would block other API keys
 		return false
 	}
 	h := liveLease{acquisition: w.acquisition, queued: true, waited: s.now - w.since}

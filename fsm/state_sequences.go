@@ -25,7 +25,7 @@ func (s *State) setSequence(name string, q sequence, creator string) {
 	if existed {
 		return
 	}
-	if s.level < LevelTenants { // snapshots cannot record it yet
+	if s.level < LevelTenants { // snapshots cannot record a creator yet
 		creator = ""
 	}
 	if creator != "" {
@@ -65,7 +65,7 @@ func nameHash(name string) uint64 {
 func (s *State) raiseTombstone(hash uint64, q sequence) {
 	old, _ := s.tombstones.Get(hash)
 	q = q.merge(old)
-	q.issued = false // tombstones do not store it
+	q.issued = false // tombstones do not store this flag
 	s.tombstones.Set(hash, q)
 }
 

@@ -17,7 +17,8 @@ func (s *State) sessionOf(a *acquisition) (*session, bool) {
 	return s.sessions.Get(a.session.String())
 }
 
-// describeSession lists at most MaxSessionLeases resources, because every heartbeat returns them.
+// describeSession returns a session as its holder sees it now. It lists at most MaxSessionLeases resources, because
+// every heartbeat returns them.
 func (s *State) describeSession(sess *session) lease.Session {
 	v := lease.Session{ID: sess.id, Holder: sess.holder, Owner: sess.owner}
 	v.TTL, v.Remaining = millis(sess.ttl), millis(sess.deadline-s.now)

@@ -27,7 +27,8 @@ func (s *State) second() int64 {
 	return (s.now - s.grantsFrom) / 1000
 }
 
-// checkGranting returns an error until grants have started. It is rare, because the leader holds requests until then.
+// checkGranting returns an error until grants have started. The error is rare, because the leader holds requests until
+// then.
 func (s *State) checkGranting() *lease.Error {
 	if !s.floorSet {
 		return limit.NoFloor.Reached(time.Second)

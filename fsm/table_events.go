@@ -8,7 +8,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// pack puts the fields that rarely differ between neighbours together, which helps compression.
+// pack appends an event's encoding to b. It puts the fields that rarely differ between neighbours together, which helps
+// compression.
 func (e *event) pack(b []byte) []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(e.id.N)), uint64(e.token))
 	b = binary.AppendVarint(binary.AppendUvarint(b, e.id.Index), e.at)
@@ -40,7 +41,8 @@ type eventLog struct {
 	size    int64 // estimated bytes
 	scratch []byte
 
-	// The current entry's events are packed when it ends, because a later grant in it completes an earlier event.
+	// The current entry's events are packed when the entry ends, because a later grant in the same entry completes an
+	// earlier event.
 	pending []event
 	endings map[string]uint32 // by resource: the number of the pending event that ended its lease
 }
@@ -73,7 +75,7 @@ func (l *eventLog) dropOldest() lease.EventID {
 
 // markEnding notes that the event just added ended a lease.
 func (l *eventLog) markEnding(resource string) {
-	if len(l.pending) == 0 { // it was not stored
+	if len(l.pending) == 0 { // the event was not stored
 		return
 	}
 	if l.endings == nil {
@@ -82,7 +84,7 @@ func (l *eventLog) markEnding(resource string) {
 	l.endings[resource] = l.last.N
 }
 
-// supersede adds a new token to the event that ended the resource's previous lease, if that is pending.
+// supersede adds a new token to the event that ended the resource's previous lease, if that event is pending.
 func (l *eventLog) supersede(resource string, token lease.Token) {
 	if n, ok := l.endings[resource]; ok {
 		l.pending[n-l.pending[0].id.N].superseded = token

@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// pack omits superseded, the only field that changes.
+// pack appends an ended lease's encoding to b. It omits superseded, the only field that changes.
 func (e *endedLease) pack(b []byte, position uint64) []byte {
 	b = packID(binary.AppendUvarint(b, position), e.request)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, e.order-position), uint64(e.token))
@@ -40,7 +40,7 @@ type history struct {
 
 	// The values of both indexes are a position and the number of the lease's resources.
 	byToken packed.Map
-	latest  packed.Map // by resource: its last lease, until that has a successor
+	latest  packed.Map // each resource's last lease, until that lease has a successor
 }
 
 func (h *history) len() int { return h.records.Len() }
@@ -121,7 +121,7 @@ type historyView struct {
 	successors []lease.Token
 }
 
-// view is valid until the history changes.
+// view returns a view that is valid until the history changes.
 func (h *history) view() historyView { return historyView{h.records.QueueView, h.successors} }
 
 // freeze returns a view that later entries do not change.

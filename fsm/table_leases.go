@@ -14,7 +14,7 @@ import (
 // leaseTable stores the live leases. Reading one returns a copy.
 type leaseTable struct {
 	byToken    packed.Map                  // the records
-	byResource packed.Map                  // tokens
+	byResource packed.Map                  // the token of each held resource
 	byDeadline packed.Map                  // keys only; excludes leases on a session
 	heldSlots  btree.Map[string, *slotSet] // by pool; see cacheSlot
 	scratch    []byte
@@ -125,7 +125,7 @@ type leaseBuilder struct {
 	scratch                         []byte
 }
 
-// add reports false if one of the resources is already held.
+// add adds a lease. It reports false if one of the resources is already held.
 func (b *leaseBuilder) add(h *liveLease) bool {
 	b.scratch = h.pack(b.scratch[:0])
 	b.byToken.Add(tokenKey(h.token), b.scratch)
@@ -145,7 +145,7 @@ func (b *leaseBuilder) table() leaseTable {
 	return leaseTable{byToken: b.byToken.Map(), byResource: b.byResource.Map(), byDeadline: b.byDeadline.Map()}
 }
 
-// leasesIn iterates over a view of leaseTable.byToken. Each lease is valid until the next one.
+// leasesIn iterates over a view of leaseTable.byToken. Each lease is valid only until the next lease is yielded.
 func leasesIn(records packed.MapView) iter.Seq[*liveLease] {
 	return func(yield func(*liveLease) bool) {
 		var h liveLease
@@ -176,7 +176,7 @@ func (h *liveLease) unpack(token lease.Token, r packed.Record) {
 	h.request, h.session, h.queued = unpackID(&r), unpackID(&r), r.Uint() == 1
 }
 
-// packID takes one byte for a zero ID.
+// packID appends an ID to b. A zero ID takes one byte.
 func packID(b []byte, id [16]byte) []byte {
 	if id == [16]byte{} {
 		return append(b, 0)
@@ -209,7 +209,7 @@ func (t *leaseTable) cacheSlot(pool string, number int) {
 	set[number/64] |= 1 << (number % 64)
 }
 
-// uncacheSlot must be called for each resource whose lease ends.
+// uncacheSlot removes a slot from the cache of held slots. It must be called for each resource whose lease ends.
 func (t *leaseTable) uncacheSlot(name string) {
 	if t.heldSlots.Len() == 0 {
 		return

@@ -66,7 +66,8 @@ func (w *waiter) usage() Usage {
 	return u
 }
 
-// usage counts the resources as leases once the lease has ended. Until then, the lease counts them.
+// usage returns what a minimum hold adds to its owner's usage. Its resources count as leases only once the
+// lease has ended, because until then the lease counts them.
 func (m *minHold) usage(leaseIsLive bool) Usage {
 	u := Usage{Bytes: minHoldBytes + namesBytes(m.resources) + textBytes(len(m.owner))}
 	if !leaseIsLive {

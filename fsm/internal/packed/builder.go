@@ -6,7 +6,7 @@ import "strings"
 // keys in a reused page, and then allocates each leaf once, at its final size. The zero value is empty.
 type Builder struct {
 	built Map
-	tail  page // has no prefix; its keys follow all those in built
+	tail  page // a page without a prefix, whose keys follow all those in built
 }
 
 // Add stores a copy of key and value. It reports false for a duplicate key, whose value is then unspecified.

@@ -95,8 +95,8 @@ func (v MapView) AppendMax(dst []byte) []byte {
 	return n.appendKey(dst, len(n.slots)-1)
 }
 
-// From iterates in order over the entries whose keys are at least from. Each key is valid until the next one.
-// The map must not change meanwhile.
+// From iterates in order over the entries whose keys are at least from. Each key is valid only until the next
+// entry is yielded. The map must not change meanwhile.
 func (v MapView) From(from string) iter.Seq2[[]byte, Record] {
 	return func(yield func([]byte, Record) bool) {
 		if v.Len() > 0 {
@@ -130,7 +130,7 @@ func (m *Map) Freeze() MapView {
 	return m.MapView
 }
 
-// own makes a node writable. A copy can share the page's data, because that is only appended to.
+// own makes a node writable. A copy can share the page's data, because data is only appended to.
 func (m *Map) own(at **node) *node {
 	if (*at).epoch != m.epoch {
 		*at = (*at).clone(m.epoch)
@@ -265,9 +265,9 @@ func (m *Map) delete(n *node, key string, last bool) (old Record, found bool) {
 
 // rebalance removes child i if it is empty, or merges it with a neighbour if both are small.
 func (m *Map) rebalance(n *node, i int) {
-	bound := max(i-1, 0) // the key between the two
+	bound := max(i-1, 0) // the key between the two children
 	switch child := n.children[i]; {
-	case len(n.children) == 1: // if it is empty, the parent removes n
+	case len(n.children) == 1: // if the only child is empty, n's parent removes n
 	case child.count == 0:
 		n.remove(bound)
 		n.children = slices.Delete(n.children, i, i+1)

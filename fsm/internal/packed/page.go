@@ -95,7 +95,7 @@ func (p *page) endsBefore(key string) bool {
 	return ok && len(p.slots) > 0 && p.suffix(len(p.slots)-1) < suffix
 }
 
-// countBelow counts the slots with a smaller head: first by cache line, then within one. Unlike in a binary search,
+// countBelow counts the slots with a smaller head: first by cache line, then within a line. Unlike in a binary search,
 // no load waits for another and no branch depends on the data.
 func (p *page) countBelow(head uint64) (n int) {
 	const perLine = 8
@@ -175,7 +175,7 @@ func (p *page) slice(from, to int) page {
 // repack moves the entries to new data with room for spare more bytes. All keys must share prefixLen bytes.
 func (p *page) repack(prefixLen, spare int) {
 	old := *p
-	moved := prefixLen - old.prefixLen // from each suffix to the prefix
+	moved := prefixLen - old.prefixLen // the bytes that move from each suffix to the prefix
 	p.data = slices.Grow([]byte(nil), old.live+moved-moved*len(p.slots)+spare)
 	if moved == 0 && old.live == len(old.data) {
 		p.data = append(p.data, old.data...)
