@@ -14,9 +14,10 @@ type RestoreRequest struct {
 
 // Restored is the result of a restore.
 type Restored struct {
-	Floor  Floor
-	Ended  int      // resources whose leases can no longer be renewed, without records such as those of named runs
+	Floor Floor
+	// Ended counts the resources whose leases can no longer be renewed, except for records such as those of named runs.
+	Ended  int
 	Frozen []string // sequences that need a new start
-	// BlockedFor is about how long the last of them stays unavailable, unless its lease is released.
+	// BlockedFor is about how long the last of the resources in Ended stays unavailable, unless its lease is released.
 	BlockedFor time.Duration
 }

@@ -32,7 +32,7 @@ type Quota struct {
 	Leases    int // resources held
 	Sessions  int
 	Waiters   int
-	Sequences int // created with the key and not deleted
+	Sequences int // sequences created with the key and not deleted
 }
 
 // Owns reports whether the caller may act on an object created with the named API key. An object created

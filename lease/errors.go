@@ -95,7 +95,7 @@ type Error struct {
 
 	Field        string        // CodeBadRequest: the invalid parameter
 	LowestStart  Token         // CodeBadRequest for a sequence's start that is too low: the lowest allowed one
-	Holder       string        // CodeLeaseHeld: who holds it
+	Holder       string        // CodeLeaseHeld: who holds the resource
 	CurrentToken Token         // CodeLeaseHeld, CodeLeaseLost: the token that now holds the resource
 	Remaining    time.Duration // CodeLeaseHeld: time to the holder's deadline; see also ReasonLockDelay, ReasonMinHold
 	QueueLength  int           // CodeLeaseHeld: waiters in the resource's queue

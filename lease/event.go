@@ -41,8 +41,8 @@ type Generation [8]byte
 // the generation as 16 hexadecimal digits.
 type EventID struct {
 	Generation Generation
-	Index      uint64 // of the log entry
-	N          uint32 // within the entry, from 1; 0 is before its first
+	Index      uint64 // the index of the log entry
+	N          uint32 // the event's number within the entry, from 1; 0 is the position before the first event
 }
 
 func (id EventID) String() string {

@@ -18,7 +18,7 @@ const MaxRaise = 1 << 40
 // FloorRequest asks that the next token is larger than AtLeast.
 type FloorRequest struct {
 	AtLeast Token
-	// Force allows more than MaxRaise.
+	// Force allows AtLeast to be more than MaxRaise above the automatic floor.
 	Force bool
 }
 

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Recovery is what a paused cluster knows toward finishing a recovery.
+// Recovery holds the figures of a paused cluster that an operator needs to finish a recovery.
 type Recovery struct {
 	LastToken Token
 	// AutoFloor is the automatic floor now. It is zero if the nodes' clocks disagree or are unset.
@@ -19,8 +19,8 @@ type Recovery struct {
 	MaxFloor Token
 	// Leases is the number of resources that are held, without records such as those of named runs.
 	Leases int
-	// BlockedMS is how many milliseconds the last of them would stay unavailable after finishing the recovery, unless its
-	// lease is released.
+	// BlockedMS is how many milliseconds the last of the held resources would stay unavailable after finishing the
+	// recovery, unless its lease is released.
 	BlockedMS int64
 	// Finished reports that the recovery was finished during this pause, and that the floor has not changed since.
 	Finished bool
@@ -47,15 +47,17 @@ func (r FinishRequest) Check() error {
 // Pause is what the nodes have noticed while their pause has stopped all grants.
 type Pause struct {
 	// RefusedStarts are the sequences that applications have tried to start, and of which the cluster knows no value.
-	// Such a start could repeat values, so the nodes refuse to resume until each has been given one.
+	// Such a start could repeat values, so the nodes refuse to resume until each of these sequences has been given a
+	// start.
 	RefusedStarts []string
-	// UnknownSequences are those that applications have asked for values, and that the cluster does not know.
+	// UnknownSequences are the sequences from which applications have requested values, and that the cluster does not
+	// know.
 	UnknownSequences []string
 	// Listening is how much longer applications should get to retry their requests, before the lists count as complete.
 	Listening time.Duration
 	// Overflowed are the nodes that have refused more starts than they could record. RefusedStarts is then incomplete.
 	Overflowed []string
-	// Unasked are the members that did not respond. The other fields lack what those have recorded.
+	// Unasked are the members that did not respond. The other fields lack what those members have recorded.
 	Unasked []string
 }
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// maxSegment is the length limit of a result of NameSegment, in bytes. Three fit in a name, with a prefix.
+// maxSegment is the length limit of a result of NameSegment, in bytes. Three segments fit in a name, with a prefix.
 const maxSegment = 128
 
 // NameSegment turns any text, such as a URL, into one valid segment of a name, of at most 128 bytes. Different texts
