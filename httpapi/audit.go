@@ -11,15 +11,15 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Change is a line of the audit log. It records a request that changed something, may have, or was forbidden. Fields
-// that do not apply are omitted.
+// Change is a line of the audit log. It records a request that changed something, may have done so, or was forbidden.
+// Fields that do not apply are omitted.
 type Change struct {
 	Time wire.Time `json:"time"`
 	// Node received the request from the address Client, with the API key named Key.
 	Node   string `json:"node"`
 	Client string `json:"client"`
 	Key    string `json:"key,omitzero"`
-	// Subject is that of the token, if the request had one instead of an API key.
+	// Subject is the subject of the request's identity token, if it had one instead of an API key.
 	Subject string `json:"subject,omitzero"`
 	// Action is acquire, release, revoke and so on, or read for a forbidden GET.
 	Action    string      `json:"action"`
@@ -48,7 +48,8 @@ const (
 	OutcomeForbidden Outcome = "forbidden"
 )
 
-// outcomeOf returns "" for a request that needs no audit line, because it was permitted and changed nothing.
+// outcomeOf returns the outcome of a request that resulted in err. It returns "" for a request that needs no audit
+// line, because it was permitted and changed nothing.
 func outcomeOf(err error) Outcome {
 	e, ok := errors.AsType[*lease.Error](err)
 	switch {
@@ -69,7 +70,7 @@ type auditLog struct {
 	noRenewals bool
 }
 
-// newAuditLog returns nil if there is no audit log.
+// newAuditLog returns the audit log that c configures, or nil if there is none.
 func newAuditLog(c Config) *auditLog {
 	if c.Audit == nil {
 		return nil

@@ -50,7 +50,7 @@ func (q *request) tokenLapsed() bool {
 type authFailures struct {
 	mu       sync.Mutex
 	loggedAt time.Time
-	count    int // since loggedAt
+	count    int // failures since loggedAt
 }
 
 func (f *authFailures) add(logger hclog.Logger, client string, reason error) {

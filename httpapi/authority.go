@@ -9,8 +9,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Authority executes requests. Its errors are a *lease.Error or the context's; any other counts as an internal error
-// with an unknown outcome.
+// Authority executes requests. Its errors are a *lease.Error or the context's; any other error counts as an internal
+// error with an unknown outcome.
 //
 // A read with stale set uses local state, and also returns that state's maximum age. Other reads are linearizable,
 // and return an age of zero. replayed reports that a result is that of an earlier request with the same idempotency
@@ -60,7 +60,7 @@ type Authority interface {
 	// RaiseFloor makes new tokens exceed a number, and returns when grants resume.
 	RaiseFloor(ctx context.Context, r lease.FloorRequest) (lease.Floor, error)
 	// AddNode adds a member, and returns the cluster's ID. RemoveNode removes one. MoveLeader transfers leadership to a
-	// node, or to any other if to is empty, and returns once that node leads.
+	// node, or to any other node if to is empty, and returns once that node leads.
 	AddNode(ctx context.Context, n wire.AddNode) (clusterID string, err error)
 	RemoveNode(ctx context.Context, id string) error
 	MoveLeader(ctx context.Context, to string) error

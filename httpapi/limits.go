@@ -87,7 +87,8 @@ func onlyHolderOperations(body []byte) bool {
 	}
 }
 
-// releaseMemory must precede writing the response, so that a slow reader holds only the response's bytes.
+// releaseMemory frees the request's body and its reserved memory. It must precede writing the response, so that a slow
+// reader holds only the response's bytes.
 func (q *request) releaseMemory() {
 	q.freeBody()
 	q.work.Finish()

@@ -17,16 +17,17 @@ type operation[Req, Res any] struct {
 	// call executes the request. The permission has been checked.
 	call func(*request, Req) (Res, error)
 	// audit calls request.audit for each change. It runs even if the permission check or the call failed, and only if
-	// there is an audit log. Every route that changes something has one.
+	// there is an audit log. Every route that changes something has an audit function.
 	audit func(*request, Req, Res, error)
 	// respond returns the status and body of a success. If it is nil, they are 200 and Res.
 	respond func(Req, Res) (status int, body any)
 }
 
-// none is the Req of an operation without parameters, and the Res of one whose call writes the response itself.
+// none is the Req of an operation without parameters, and the Res of an operation whose call writes the response
+// itself.
 type none struct{}
 
-// route is one method of one path. Only newRoute creates one, so none can lack a permission.
+// route is one method of one path. Only newRoute creates routes, so no route can lack a permission.
 type route struct {
 	method, path string
 	query        []string

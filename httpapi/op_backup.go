@@ -35,7 +35,7 @@ var backup = operation[bool, none]{
 			return none{}, nil
 		}
 		err := q.api.authority.Backup(q.Context(), to, stale)
-		if q.api.audit != nil { // here, because the abort below skips the audit step
+		if q.api.audit != nil { // audited here, because the abort below skips the audit step
 			q.audit(Change{Action: "backup"}, err)
 		}
 		if err != nil && to.begun { // the client must not mistake what it has for a complete response
@@ -130,7 +130,7 @@ func (r *restoreReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// flag parses a boolean query parameter. One without a value is true.
+// flag parses a boolean query parameter. A parameter without a value is true.
 func flag(values url.Values, name string) (bool, error) {
 	switch {
 	case !values.Has(name), values.Get(name) == "false":

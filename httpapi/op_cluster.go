@@ -22,7 +22,7 @@ var clusterRoutes = []route{
 var getCluster = operation[none, wire.Cluster]{
 	call: func(q *request, _ none) (wire.Cluster, error) {
 		if node, ok := q.api.authority.(inspectable); ok {
-			_, age, _ := node.Inspect() // it returns an age even if the state is too old to inspect
+			_, age, _ := node.Inspect() // Inspect returns an age even if the state is too old to inspect
 			setAge(q.w, true, age)
 		}
 		view := q.api.cluster()

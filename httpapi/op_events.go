@@ -49,7 +49,7 @@ var eventRoutes = []route{newRoute("GET /v1/events", mayReadPrefix, operation[ev
 type eventsQuery struct {
 	prefix string
 	types  []lease.EventType
-	after  lease.EventID // zero: from now on
+	after  lease.EventID // zero means from now on
 }
 
 func parseEventsQuery(r *http.Request, values url.Values) (q eventsQuery, err error) {
@@ -109,7 +109,7 @@ func (a *api) streamEvents(caller *request, q eventsQuery) error {
 	defer check.Stop()
 	beat := time.NewTicker(a.keepAlive)
 	defer beat.Stop()
-	var poll <-chan struct{} // more, or nil during the pause
+	var poll <-chan struct{} // the channel more, or nil during the pause
 	pause := time.NewTimer(0)
 	defer pause.Stop()
 	for {

@@ -85,7 +85,7 @@ func toAcquire(q *request, path string, body wire.Acquire, resources ...string) 
 	return r, err
 }
 
-// callAcquire ends a wait if its API key is revoked.
+// callAcquire executes an acquire. It ends the wait if the request's API key is revoked.
 func callAcquire(q *request, r lease.AcquireRequest) (lease.Lease, error) {
 	ctx, begun := q.Context(), time.Now()
 	if r.Wait > 0 {

@@ -26,7 +26,7 @@ func parseSessionID(q *request) (lease.SessionID, error) {
 	return lease.ParseSessionID("session", q.pathParameter())
 }
 
-// sessionText returns "" for the zero ID.
+// sessionText returns the text of a session ID, or "" for the zero ID.
 func sessionText(id lease.SessionID) string {
 	if id == (lease.SessionID{}) {
 		return ""
@@ -104,7 +104,7 @@ var getSession = operation[lease.SessionID, wire.Session]{
 	},
 }
 
-// listSessions applies prefix and after to session IDs.
+// listSessions lists sessions. Its prefix and after parameters apply to session IDs.
 var listSessions = operation[lease.Page, wire.Sessions]{
 	query: pageQuery,
 	parse: parsePage,

@@ -7,10 +7,10 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// permission returns a forbidden error unless the request's API key may execute it.
+// permission returns a forbidden error unless the request's API key may execute the request.
 //
-// Permissions cover names. Only the authority knows which API key owns a lease or a session, so it checks that itself,
-// from the request's Caller.
+// Permissions cover names. Only the authority knows which API key owns a lease or a session, so it checks ownership
+// itself, from the request's Caller.
 type permission[Req any] func(*request, Req) error
 
 // anyKey admits every authenticated request.
@@ -18,7 +18,7 @@ func anyKey[Req any](*request, Req) error { return nil }
 
 func mayAdminister[Req any](q *request, _ Req) error { return q.require(auth.Admin, "*") }
 
-// orAdminister also admits an API key with the admin permission.
+// orAdminister extends a permission, so that it also admits any API key with the admin permission.
 func orAdminister[Req any](may permission[Req]) permission[Req] {
 	return func(q *request, r Req) error {
 		if q.administers() {
@@ -47,7 +47,7 @@ func mayReadPrefix[Req any](q *request, _ Req) error {
 	return nil
 }
 
-// mayReadQueue also admits an API key that may read all slots of a pool with that name.
+// mayReadQueue requires the read permission for the name, or for all slots of a pool with that name.
 func mayReadQueue(q *request, name string) error {
 	if q.key.MayAll(auth.Read, name+"/") {
 		return nil

@@ -18,8 +18,8 @@ import (
 // maxProfileSeconds keeps a recording within writeTimeout.
 const maxProfileSeconds = 60
 
-// profileRoute avoids net/http/pprof, whose import would add unauthenticated handlers to the default mux of every
-// program that embeds this package.
+// profileRoute serves runtime profiles. It avoids net/http/pprof, whose import would add unauthenticated handlers to
+// the default mux of every program that embeds this package.
 var profileRoute = newRoute("GET /debug/pprof/{name}", mayAdminister, operation[none, none]{
 	query: []string{"seconds", "debug", "gc"},
 	call:  serveProfile,

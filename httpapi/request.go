@@ -26,7 +26,7 @@ type request struct {
 	w          http.ResponseWriter
 	api        *api
 	key        *auth.Key // nil on a public route
-	subject    string    // of the token, if the request has one
+	subject    string    // the identity token's subject, if the request has such a token
 	query      url.Values
 	stale      bool    // the query has consistency=stale
 	body       *buffer // set during parse, for POST and PUT
@@ -99,7 +99,7 @@ func (q *request) readInput(streamsBody bool) error {
 // pathParameter returns the route's parameter after exactly one percent-decoding.
 func (q *request) pathParameter() string { return q.URL.Path[strings.IndexByte(q.Pattern, '{'):] }
 
-// parseName returns a parse function for the name in the path. field names it in errors.
+// parseName returns a parse function for the name in the path. field is the parameter's name in errors.
 func parseName(field string) func(*request) (string, error) {
 	return func(q *request) (string, error) { return q.pathParameter(), lease.CheckName(field, q.pathParameter()) }
 }

@@ -61,7 +61,8 @@ func pathHandler(path string, routes []route) func(*request) error {
 	}
 }
 
-// notFound rejects a path that other servers would clean with 400, because its sender meant a different path.
+// notFound responds to a path without a route. A path that other servers would clean gets 400 instead of 404,
+// because its sender meant a different path.
 func notFound(q *request) error {
 	path := strings.TrimPrefix(q.URL.Path, "/")
 	for segment := range strings.SplitSeq(path, "/") {
@@ -84,7 +85,8 @@ func (a *api) dispatch(w http.ResponseWriter, r *http.Request) {
 }
 
 // matchPath matches paths as they were sent, without cleaning them and without the cost of mux's regular
-// expressions. A pattern can end in one parameter: {name} matches any text, and the others one segment.
+// expressions. A pattern can end in one parameter: {name} matches any text, and any other parameter matches
+// one segment.
 func matchPath(pattern string) mux.MatcherFunc {
 	prefix, _, hasParameter := strings.Cut(pattern, "{")
 	anyText := strings.HasSuffix(pattern, "{name}")

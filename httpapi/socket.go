@@ -25,11 +25,11 @@ type socket struct {
 	api    *api
 	conn   *websocket.Conn
 	limits overload.Socket
-	cancel context.CancelFunc // of the requests' context
-	used   atomic.Bool        // since the last check for idleness
+	cancel context.CancelFunc // cancels the context of the socket's requests
+	used   atomic.Bool        // a request has arrived since the last check for idleness
 	toHTTP bool               // the client keeps the connection; set before read returns
 
-	// Each request reuses these.
+	// Each request reuses the following fields.
 	request                http.Request
 	authorization, sentKey [1]string
 	body                   messageBody
@@ -92,7 +92,8 @@ func (s *socket) executeAll() {
 		case <-retired:
 		}
 	}
-	// After a failed write, this fails too. So the promise never follows a response that was lost.
+	// After a failed write, sending the close code fails too. So its promise, that unanswered requests were not
+	// executed, never follows a response that was lost.
 	_ = s.sendClose(wire.SocketUnread)
 	defer time.AfterFunc(closeLinger, func() { s.conn.Close() }).Stop()
 	for message := range messages {
@@ -100,7 +101,8 @@ func (s *socket) executeAll() {
 	}
 }
 
-// read keeps reading while a request is executed, and so cancels that as soon as the client leaves.
+// read sends the socket's messages to the channel. It keeps reading while a request is executed, and so cancels the
+// request as soon as the client leaves.
 func (s *socket) read(messages chan<- *buffer) {
 	defer close(messages)
 	defer s.cancel()
@@ -134,7 +136,7 @@ func (s *socket) retireIfIdle(wanted context.Context, retire func()) {
 	}
 }
 
-// exchange executes a request and sends the response. It reports whether the socket can take another.
+// exchange executes a request and sends the response. It reports whether the socket can take another request.
 func (s *socket) exchange(message *buffer) bool {
 	s.used.Store(true)
 	s.response = newBuffer()

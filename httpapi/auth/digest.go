@@ -10,7 +10,8 @@ import (
 // comments, order or formatting. It has 32 bits for the whole file, so no key's hash can be recovered from it.
 func (k *Keys) Digest() string { return k.loaded.Load().digest }
 
-// digest must give the same result in every release, or the nodes would seem to differ during an upgrade.
+// digest computes the value of Keys.Digest. It must give the same result in every release, or the nodes would seem to
+// differ during an upgrade.
 func (t table) digest() string {
 	var lines []string
 	for c, key := range t {

@@ -35,7 +35,8 @@ type Verifier interface {
 	Verify(ctx context.Context, token string) (Claims, error)
 }
 
-// CheckURL validates the URL of an issuer, or one from which its keys are fetched. field names it in the error.
+// CheckURL validates the URL of an issuer, or the URL from which an issuer's keys are fetched. field names it in the
+// error.
 func CheckURL(field, text string) error {
 	u, err := url.Parse(text)
 	switch {
@@ -71,7 +72,7 @@ func (l Line) CheckIdentity(prefix string) error {
 	)
 }
 
-// checkClaim rejects a value that would silently match nothing. literal is the part of it that is compared.
+// checkClaim rejects a value that would silently match nothing. literal is the part of the value that is compared.
 func checkClaim(field, literal, value, wildcardRule string) error {
 	switch {
 	case len(value) > maxClaim:

@@ -116,7 +116,7 @@ func (l Line) read() (credential, *Key, error) {
 type Key struct {
 	Name    string
 	rights  []Right
-	limits  map[string]int // Line.Quota
+	limits  map[string]int // the line's Quota
 	caller  lease.Caller
 	revoked context.Context
 	revoke  context.CancelFunc
@@ -187,7 +187,7 @@ type Keys struct {
 	old  atomic.Bool
 
 	loaded   atomic.Pointer[contents]
-	verifier Verifier // nil: no token is accepted
+	verifier Verifier // if nil, no token is accepted
 }
 
 // Old reports whether the loaded keys are outdated, because the file is invalid or unreadable. A key that was removed
@@ -281,8 +281,8 @@ func parse(data []byte) (table, error) {
 	return read, nil
 }
 
-// lineError names the line and the field. It does not wrap a *lease.Error, which callers would report on its
-// own, without the location.
+// lineError returns an error that names the line and the field. That error does not wrap a *lease.Error, which callers
+// would report on its own, without the location.
 func lineError(n int, err error) error {
 	var invalid *lease.Error
 	var mismatch *json.SemanticError

@@ -10,7 +10,8 @@ type Restored struct {
 	LeasesEnded int `json:"leases_ended"`
 	// Frozen lists the sequences whose next value an operator must set.
 	Frozen []string `json:"frozen"`
-	// BlockedMS is about how long the last of them stays unavailable, unless its lease is released.
+	// BlockedMS is about how long the last of the resources in LeasesEnded stays unavailable, unless its lease is
+	// released.
 	BlockedMS int64 `json:"blocked_ms,omitzero"`
 }
 

@@ -23,13 +23,13 @@ type Cluster struct {
 	AppliedIndex uint64 `json:"applied_index,omitzero"`
 	Digest       string `json:"digest,omitzero"`
 	Nodes        []Node `json:"nodes"`
-	// BrokenLinks lists the healthy voters that cannot connect to another one.
+	// BrokenLinks lists the healthy voters that cannot connect to another healthy voter.
 	BrokenLinks []Link `json:"broken_links,omitempty"`
 	// FailureTolerance is the server's result of [Cluster.Tolerance].
 	FailureTolerance *int `json:"failure_tolerance,omitzero"`
 	// GrantsPaused reports that this node refuses grants because too many voters are paused.
 	GrantsPaused bool `json:"grants_paused,omitzero"`
-	// Full is empty unless requests are refused for lack of memory. It then names the members with the least.
+	// Full is empty unless requests are refused for lack of memory. It then names the members with the least memory.
 	Full string `json:"full,omitzero"`
 	// FrozenSequenceCount is how many sequences issue nothing until they are restarted.
 	FrozenSequenceCount int `json:"frozen_sequence_count,omitzero"`
@@ -95,10 +95,10 @@ type Node struct {
 	Cause string `json:"cause,omitzero"`
 	// CertificateExpiresAt is when the first of the node's certificates expires, in RFC 3339 format.
 	CertificateExpiresAt string `json:"certificate_expires_at,omitzero"`
-	// LastContactMS is the time since the responding node last heard from this one, in milliseconds, or null if it
+	// LastContactMS is the time since the responding node last heard from this member, in milliseconds, or null if it
 	// never has.
 	LastContactMS *int64 `json:"last_contact_ms"`
-	// Lag is how many log entries this one is behind the commit index.
+	// Lag is how many log entries this member is behind the commit index.
 	Lag     uint64 `json:"lag"`
 	Version string `json:"version"`
 	// Commit is the Git commit that the node was built from, if known.
@@ -112,7 +112,8 @@ type Node struct {
 	LeaderPriority int `json:"leader_priority,omitzero"`
 	// HandoverWithheld says why the leader does not hand over to the node, although priorities call for that.
 	HandoverWithheld string `json:"handover_withheld,omitzero"`
-	// HandoverWithheldUntil is when that ends, in RFC 3339 format. It is absent if it lasts as long as its cause.
+	// HandoverWithheldUntil is when the leader stops withholding the handover, in RFC 3339 format. It is absent if the
+	// handover is withheld for as long as the cause lasts.
 	HandoverWithheldUntil string `json:"handover_withheld_until,omitzero"`
 }
 

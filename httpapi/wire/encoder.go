@@ -13,7 +13,7 @@ type encoder []byte
 
 func (e encoder) raw(s string) encoder { return append(e, s...) }
 
-// text replaces an invalid byte with U+FFFD. Names and holders never contain one.
+// text appends a JSON string. It replaces an invalid byte with U+FFFD. Names and holders never contain such a byte.
 func (e encoder) text(prefix, s string) encoder {
 	e, _ = jsontext.AppendQuote(e.raw(prefix), s)
 	return e

@@ -9,7 +9,8 @@ import (
 // field describes one field of a request body of type T. A test checks every table of fields against openapi.yaml.
 type field[T any] struct {
 	name string
-	// A required field rejects null. In other fields null means absent, which is how many JSON libraries write them.
+	// A required field rejects null. In other fields null means absent, which is how many JSON libraries write absent
+	// fields.
 	required    bool
 	least, most int64 // the range of an integer
 	read        func(r *reader, into *T) error
@@ -81,7 +82,7 @@ func (table fields[T]) parseOptional(data []byte) (zero T, err error) {
 	return table.parse(data)
 }
 
-// read reads one object. Bit i of given is set if it had a value for table[i].
+// read reads one object. Bit i of given is set if the object had a value for table[i].
 func (table fields[T]) read(r *reader, into *T) (given uint64, err error) {
 	err = r.object(func(name []byte) error {
 		i := slices.IndexFunc(table, func(f field[T]) bool { return f.name == string(name) })

@@ -21,7 +21,7 @@ func ReadBatch(body []byte) ([]lease.Operation, error) {
 		err = r.end()
 	}
 	all := *into
-	*into = nil // the pool must not keep them
+	*into = nil // the pool must not keep the operations
 	if err == nil && given == 0 {
 		err = lease.BadRequest("operations", "is missing: a list of 1 to %d operations", lease.MaxOperations)
 	} else if err == nil && len(all) == 0 {

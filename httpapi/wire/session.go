@@ -95,7 +95,7 @@ func (s Session) ToSession() (lease.Session, error) {
 	return out, err
 }
 
-// sessionText returns "" for the zero ID.
+// sessionText returns the text of a session ID, or "" for the zero ID.
 func sessionText(id lease.SessionID) string {
 	if id == (lease.SessionID{}) {
 		return ""
@@ -103,7 +103,7 @@ func sessionText(id lease.SessionID) string {
 	return id.String()
 }
 
-// sessionID returns the zero ID if text is empty or malformed.
+// sessionID parses a session ID. It returns the zero ID if text is empty or malformed.
 func sessionID(text string) (id lease.SessionID) {
 	if text != "" {
 		id, _ = lease.ParseSessionID("session", text)

@@ -108,7 +108,8 @@ func AppendSocketResponse(b []byte, status int, h http.Header) []byte {
 	return b
 }
 
-// SocketResponses parses the responses on one socket. Their headers seldom change, so it keeps the last ones.
+// SocketResponses parses the responses on one socket. Their headers seldom change, so it keeps the last response's
+// headers.
 type SocketResponses struct {
 	lines  []byte
 	header http.Header

@@ -15,7 +15,8 @@ func (t Time) IsZero() bool { return time.Time(t).IsZero() }
 // String formats the time as responses do.
 func (t Time) String() string { return string(t.append(nil)) }
 
-// append adds the milliseconds itself, because package time has a fast path only for the standard layout.
+// append appends the formatted time to b. It adds the milliseconds itself, because package time has a fast path only
+// for the standard layout.
 func (t Time) append(b []byte) []byte {
 	b = time.Time(t).UTC().AppendFormat(b, time.RFC3339)
 	ms := time.Time(t).Nanosecond() / 1e6
