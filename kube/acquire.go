@@ -36,7 +36,7 @@ func (l *Lock) acquire(ctx context.Context, record resourcelock.LeaderElectionRe
 			sealing, cancel := context.WithTimeout(sealing, ttl)
 			defer cancel()
 			err := l.takeOver(sealing, record, method)
-			method = resourcelock.Interface.Update // Hold may call again
+			method = resourcelock.Interface.Update // Hold may call the seal again
 			return err
 		}),
 	})
@@ -92,8 +92,8 @@ func (l *Lock) takeOver(ctx context.Context, record resourcelock.LeaderElectionR
 	return l.writePrevious(ctx, record, resourcelock.Interface.Update)
 }
 
-// seal presents the token of ctx to every guard. It does not wait for Kubernetes clusters after the first: an outage
-// of one must not prevent the failover to another.
+// seal presents the token of ctx to every guard. It does not wait for Kubernetes clusters after the first: an outage of
+// one cluster must not prevent the failover to another.
 func (l *Lock) seal(ctx context.Context) error {
 	sealOther := func() error {
 		if l.config.Seal == nil {

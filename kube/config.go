@@ -27,11 +27,11 @@ type Config struct {
 	Identity string
 	// Seal, if set, is another guard, such as a database's, that sees the token before the leader starts.
 	Seal fence.Sealer
-	// MigrateFrom, if set, is the lock that the controller's previous version uses. The leader then holds both, so
-	// this version can run next to the previous one, and next to one that uses Highwater alone.
+	// MigrateFrom, if set, is the lock that the controller's previous version uses. The leader then holds both, so this
+	// version can run next to the previous version, and next to a version that uses Highwater alone.
 	MigrateFrom resourcelock.Interface
-	// Unguarded runs without the guard for Kubernetes objects. Writes carry no token, and are only refused locally:
-	// one that is delayed after that check can overwrite the successor's.
+	// Unguarded runs without the guard for Kubernetes objects. Writes carry no token, and are only refused locally: a
+	// write that is delayed after that check can overwrite the successor's.
 	Unguarded bool
 }
 

@@ -25,7 +25,7 @@ func (l *Lock) Context(ctx context.Context) (context.Context, context.CancelFunc
 		unlink()
 		cancel(nil)
 		if cause := context.Cause(work); errors.Is(cause, fence.ErrFenced) {
-			_ = fence.Check(term.ctx, cause) // ends the term if the token is its own
+			_ = fence.Check(term.ctx, cause) // ends the term if the rejected token is the term's
 		}
 	}
 	context.AfterFunc(work, finish)

@@ -41,7 +41,7 @@ func newGuard(name string, config *rest.Config) *guard {
 func (g *guard) url(path ...string) string {
 	server, _, err := rest.DefaultServerUrlFor(g.config)
 	if err != nil {
-		return g.config.Host // the request reports it
+		return g.config.Host // the request will report the error
 	}
 	return server.JoinPath(path...).String()
 }

@@ -16,8 +16,8 @@ import (
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 )
 
-// ErrNotLeader means that work was refused locally, because this replica does not hold the lease. If it did before,
-// the error also matches the reason, such as [lease.ErrLeaseLost] or [fence.ErrFenced].
+// ErrNotLeader means that work was refused locally, because this replica does not hold the lease. If the replica held
+// the lease before, the error also matches the reason, such as [lease.ErrLeaseLost] or [fence.ErrFenced].
 var ErrNotLeader = errors.New("this replica is not the leader")
 
 // Lock is a [resourcelock.Interface] that holds a Highwater lease, whose TTL is the elector's LeaseDuration. It
@@ -81,7 +81,7 @@ func (l *Lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []b
 	if _, err := l.leadership(); err == nil {
 		record.HolderIdentity = l.Identity()
 	}
-	// The elector adopts the record only if the raw one has changed, which it must when the lease is lost.
+	// The elector adopts the record only if the raw record has changed, which it must do when the lease is lost.
 	return &record, fmt.Append(nil, l.leading.Load(), record.HolderIdentity), nil
 }
 
@@ -191,10 +191,11 @@ func (l *Lock) writePrevious(ctx context.Context, record resourcelock.LeaderElec
 	return method(l.config.MigrateFrom, ctx, record)
 }
 
-// RecordEvent ends the leadership when the elector stops. No other call tells a lock so, unless ReleaseOnCancel is set.
+// RecordEvent ends the leadership when the elector stops. Unless ReleaseOnCancel is set, this is the only call that
+// tells the lock that the elector has stopped.
 func (l *Lock) RecordEvent(event string) {
 	if event == "stopped leading" && l.leading.Swap(false) {
-		term, _ := l.leadership() // an unnoticed expiry is the truer cause
+		term, _ := l.leadership() // first records an unnoticed expiry, which is the truer cause
 		term.end(client.ErrClosed)
 	}
 	if previous := l.config.MigrateFrom; previous != nil {

@@ -17,11 +17,11 @@ const protobufPrefix = "k8s\x00"
 // precondition is the resource version that a request's body requires its object to have.
 type precondition struct {
 	version string                      // empty if the body names none
-	replace func(version string) []byte // returns the body with another one
+	replace func(version string) []byte // returns the body with another resource version
 }
 
-// findPrecondition looks in an object, a patch or the options of a delete, encoded as Protobuf, JSON or YAML. Encoding
-// them again cannot fail, because they were decoded.
+// findPrecondition finds the precondition in a body: an object, a patch or the options of a delete, encoded as
+// Protobuf, JSON or YAML. Encoding the body again cannot fail, because it was decoded.
 func findPrecondition(body []byte) precondition {
 	if envelope, ok := bytes.CutPrefix(body, []byte(protobufPrefix)); ok {
 		return protobufPrecondition(envelope)
@@ -50,7 +50,7 @@ func findPrecondition(body []byte) precondition {
 	}
 	find(document, "metadata/resourceVersion")
 	find(document, "preconditions/resourceVersion")
-	operations, _ := document.([]any) // of a JSON patch
+	operations, _ := document.([]any) // the operations of a JSON patch
 	for _, operation := range operations {
 		fields, _ := operation.(map[string]any)
 		path, _ := fields["path"].(string)
@@ -68,8 +68,8 @@ func findPrecondition(body []byte) precondition {
 	return p
 }
 
-// protobufPrecondition needs no schema: every object has its metadata in field 1, and an appended field overrides an
-// earlier one.
+// protobufPrecondition is findPrecondition for Protobuf. It needs no schema: every object has its metadata in field 1,
+// and an appended field overrides an earlier one.
 func protobufPrecondition(data []byte) (p precondition) {
 	var envelope runtime.Unknown
 	var object metav1.PartialObjectMetadata

@@ -37,7 +37,7 @@ func (c claim) present(header http.Header) {
 // The kinds of denial.
 const (
 	stale      = "stale"          // the mark is above the token
-	tokenless  = "token required" // stale, for token 0
+	tokenless  = "token required" // like stale, for token 0
 	unsealed   = "unsealed"       // the request would leave an older mark on its object
 	restricted = "restricted"     // the request would change more than the shared mark
 )
@@ -89,7 +89,7 @@ func peek(response *http.Response) ([]byte, error) {
 	return body, err
 }
 
-// staleError matches both fence.ErrFenced and apierrors.IsForbidden.
+// staleError returns the denial as an error that matches both fence.ErrFenced and apierrors.IsForbidden.
 func (d denial) staleError(token fence.Token) error {
 	return &fence.StaleTokenError{
 		Resource: token.Resource, Token: token.Number, HighWater: d.highWater,

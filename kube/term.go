@@ -18,8 +18,10 @@ type term struct {
 	ctx context.Context // carries the token, and ends with the leadership
 	end context.CancelCauseFunc
 
-	firstDeadline func() time.Time // moves earlier if the system is suspended, which time.Time does not count
-	extension     atomic.Int64     // the duration that renewals have added to it
+	// firstDeadline returns the lease's deadline without the elector's renewals. The result moves earlier if the system
+	// is suspended, which time.Time does not count.
+	firstDeadline func() time.Time
+	extension     atomic.Int64 // the duration that renewals have added to firstDeadline
 }
 
 // startTerm takes over a lease from its background renewal.

@@ -28,7 +28,7 @@ const retryFor = 30 * time.Second
 // rejection ends the leadership.
 //
 // Call Wrap before the elector starts, once for each Kubernetes cluster. A replica is elected only after it has sealed
-// the first cluster, and leads only while it can reach that one. It seals the others in the background, and at the
+// the first cluster, and leads only while it can reach that cluster. It seals the others in the background, and at the
 // latest before it writes to them.
 func (l *Lock) Wrap(config *rest.Config) *rest.Config {
 	g := newGuard(l.config.Name, rest.CopyConfig(config))
@@ -73,10 +73,10 @@ func (t *fencingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		r.Body.Close()
 	}
 	if errors.Is(err, fence.ErrFenced) {
-		_ = fence.Check(term.ctx, err) // ends the term if the token is its own
+		_ = fence.Check(term.ctx, err) // ends the term if the rejected token is the term's
 	}
 	if seal, ok := errors.AsType[*refusal](err); ok && isTemporary(seal.response) {
-		return seal.response, nil // client-go retries or reports it like the write's own
+		return seal.response, nil // client-go retries or reports the seal's response like the write's own
 	}
 	return response, err
 }
@@ -139,7 +139,7 @@ func (t *fencingTransport) write(r *http.Request, term *term) (*http.Response, e
 				return nil, fmt.Errorf("cannot seal the object: %w", err)
 			}
 		}
-		if unrepeatable != nil { // after the seal, so that the caller's retry needs none
+		if unrepeatable != nil { // checked after the seal, so that the caller's retry needs no seal
 			return nil, unrepeatable
 		}
 		if len(body) > 0 {
@@ -169,8 +169,8 @@ func bodyOf(r *http.Request) ([]byte, error) {
 
 // sealFor seals the object of r. It returns the body to send next, and the resource version that the seal left.
 //
-// The seal alone must not cause a conflict. So it takes over the precondition of r, which then requires the seal's
-// result instead.
+// The seal alone must not cause a conflict. So the seal takes over the precondition of r, which then requires the
+// seal's result instead.
 func (t *fencingTransport) sealFor(r *http.Request, body []byte, subresource string, c claim) ([]byte, string, error) {
 	object := *r.URL
 	object.RawPath, object.RawQuery = "", ""
