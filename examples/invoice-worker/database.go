@@ -62,7 +62,8 @@ func openSQLite(ctx context.Context, file string) (*database, error) {
 	return &database{DB: db, inTx: inTx, close: db.Close}, nil
 }
 
-// openPostgres refuses a database in use, because closing it removes the table and the guard again.
+// openPostgres creates the table and installs the guard. It refuses a database that is in use, because closing the
+// result removes the table and the guard again.
 func openPostgres(ctx context.Context, url string) (_ *database, err error) {
 	conn, err := pgx.Connect(ctx, url)
 	if err != nil {

@@ -98,7 +98,7 @@ func showAmount(ctx context.Context, db *database, out *log.Logger) error {
 	return nil
 }
 
-// takeOver is what happens while worker A is stalled.
+// takeOver stops the cluster's leader and lets worker B take the lease, while worker A is stalled.
 func takeOver(ctx context.Context, nodes nodes, db *database, out *log.Logger) error {
 	leader, err := nodes.leader(ctx)
 	if err != nil {
