@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/hint"
 )
 
-// connectionFlags may also precede the command, as in kubectl and etcdctl. Each takes a value.
+// connectionFlags are the flags that may also precede the command, as in kubectl and etcdctl. Each takes a value.
 var connectionFlags = []string{"--endpoints", "--tls-ca", "--tls-cert", "--tls-key"}
 
 // canonicalArgs rewrites "help COMMAND", and connection flags before a command, into the form that the parser takes.
@@ -31,16 +31,17 @@ func canonicalArgs(parser *kong.Kong, args []string) []string {
 	rest := args[flags:]
 	if rest[0] == "help" {
 		if len(rest) > 1 && commandWords(parser, rest[1:]) == 0 && !strings.HasPrefix(rest[1], "-") {
-			return rest[1:2] // the error is then about that command
+			return rest[1:2] // the parser then reports the unknown command
 		}
 		return slices.Concat(rest[1:1+commandWords(parser, rest[1:])], []string{"--help"})
 	}
-	if _, ok := daemonCommand(rest); ok { // main has to see those, to run them as daemons
+	// A daemon's command must come first, because main looks for it there to run the process as a daemon.
+	if _, ok := daemonCommand(rest); ok {
 		return args
 	}
 	words := commandWords(parser, rest)
 	if words == 0 && !strings.HasPrefix(rest[0], "-") {
-		return rest // the error is then about the command
+		return rest // the parser then reports the unknown command
 	}
 	return slices.Concat(rest[:words], args[:flags], rest[words:])
 }
@@ -58,7 +59,7 @@ func commandWords(parser *kong.Kong, args []string) int {
 	return len(args)
 }
 
-// checkCommand refuses a command for which the parser would suggest its opposite.
+// checkCommand refuses the unknown command "unlock", for which the parser would suggest the opposite, "lock".
 func checkCommand(args []string) error {
 	if len(args) == 0 || args[0] != "unlock" {
 		return nil

@@ -16,7 +16,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// benchTTL outlasts any stall that a benchmark should measure. Leases that a run leaves behind expire after it.
+// benchTTL is the TTL of a benchmark's leases. It outlasts any stall that a benchmark should measure. Leases that a run
+// leaves behind expire after this time.
 const benchTTL = 30 * time.Second
 
 // Limits of a run. Every operation's latency is stored, in 8 bytes.
@@ -49,8 +50,8 @@ func (b *bench) Validate() error {
 }
 
 // measurement is the result of a run. Operations counts the successes that finished in the measured period. Errors
-// counts, by code, the failures of operations that finished in it or were still running at its end. An error is one
-// that remained after the client's retries.
+// counts, by code, the failures of operations that finished in the period or were still running at its end. Only a
+// failure that remains after the client's retries is counted.
 type measurement struct {
 	Mode       string         `json:"mode"`
 	Clients    int            `json:"clients"`
@@ -99,7 +100,8 @@ func (b *bench) Run(ctx context.Context, out *streams) error {
 	return errors.New("nothing succeeded")
 }
 
-// connect returns the shared client, or a client for each worker. Those start at the endpoints in turn.
+// connect returns the shared client, or a client for each worker. Each client begins at the next endpoint in turn,
+// which spreads the load.
 func (b *bench) connect() ([]*client.Client, error) {
 	config, err := b.config()
 	if err != nil {
@@ -191,7 +193,7 @@ type worker struct {
 	prefix    string
 	number    int
 	holder    string
-	name      string // its current resource
+	name      string // the current resource
 	names     int    // the number of resources used so far
 	held      client.Grant
 	release   *lastRelease // shared by all workers in handover mode
@@ -208,7 +210,7 @@ func (w *worker) run(ctx context.Context, from, until time.Time) {
 		case end.Before(from) || ctx.Err() != nil:
 			// Outside the measured period.
 		case err != nil:
-			// This includes a failure after the period's end, which the client's retries have delayed.
+			// Failures after the period's end count too, because the client's retries have delayed them.
 			w.errors[errorName(err)]++
 			w.last = err
 		case !end.After(until):
@@ -223,7 +225,8 @@ func (w *worker) run(ctx context.Context, from, until time.Time) {
 	}
 }
 
-// nextName moves to an unused resource. After an error, the previous one may stay held until it expires.
+// nextName moves the worker to an unused resource. After an error, the previous resource may stay held until its lease
+// expires.
 func (w *worker) nextName() {
 	w.name = fmt.Sprintf("%s/%d-%d", w.prefix, w.number, w.names)
 	w.names++
@@ -269,7 +272,7 @@ func (w *worker) next(ctx context.Context) (began, ended time.Time, err error) {
 	return began, time.Now(), err
 }
 
-// lastRelease lets the next holder measure the handover.
+// lastRelease records when the shared lease was last released, so that the next holder can measure the handover.
 type lastRelease struct {
 	mu sync.Mutex
 	at time.Time // when the previous holder began its release

@@ -42,7 +42,8 @@ type chaosCommand struct {
 	Faults   []string `placeholder:"KIND" help:"Faults to inject: ${faults}. Default: all available."`
 	Netns    bool     `help:"Run each node in a network namespace. Requires root, iproute2 and iptables."`
 
-	// This has no environment variable, because the one that other commands use must not put load on a real cluster.
+	// Endpoints has no environment variable, because a HIGHWATER_ENDPOINTS that is set for other commands must not put
+	// load on a real cluster.
 	Endpoints []string `env:"-" placeholder:"URL" help:"Test an existing cluster. Only --break and --tolerate inject faults."`
 	Break     []string `env:"-" sep:"none" placeholder:"COMMAND" help:"Shell command that causes and repairs a fault. Repeatable."`
 	Tolerate  []string `env:"-" sep:"none" placeholder:"COMMAND" help:"Like --break, but no holder may lose its lease. Repeatable."`
@@ -79,8 +80,8 @@ func (c *chaosCommand) Validate() error {
 		checkChoices("--workloads", c.Workloads, chaos.Workloads()))
 }
 
-// rerunWithMounts runs the command again in a namespace where it may mount small disks, and reports whether it did. It
-// is nil on platforms without namespaces.
+// rerunWithMounts runs the command again in a namespace where it may mount small disks, and reports whether it did. The
+// variable is nil on platforms without namespaces.
 var rerunWithMounts func(ctx context.Context, self string) (bool, error)
 
 func checkChoices(flag string, given, known []string) error {
@@ -132,7 +133,7 @@ func (c *chaosCommand) Run(ctx context.Context, out *streams) error {
 		Note: func(what string) { out.note("%s", what) },
 	})
 	if err != nil {
-		if os.Remove(c.Dir) == nil { // it was empty, and would be in the way of the next attempt
+		if os.Remove(c.Dir) == nil { // an empty directory would block the next attempt
 			return err
 		}
 		return hint.With(err, "%s", cmp.Or(hint.Of(err), "see the logs in "+c.Dir))
@@ -148,7 +149,7 @@ func (c *chaosCommand) Run(ctx context.Context, out *streams) error {
 	return chaosVerdict(result, out)
 }
 
-// chaosVerdict returns nil only if the run tested its claim, and the claim held.
+// chaosVerdict returns nil only if the run was conclusive and found no violation.
 func chaosVerdict(result chaos.Summary, out *streams) error {
 	if len(result.Violations) > 0 {
 		return hint.With(errors.New("the run found violations"), "see the history and logs in %s", result.Folder)

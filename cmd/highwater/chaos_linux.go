@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// Without root, chaos mounts the disks that it fills in its own user and mount namespaces. If the system forbids those,
-// the command continues in this process, without disk faults.
+// Without root, chaos mounts the disks that it fills in its own user and mount namespaces. If the system forbids such
+// namespaces, the command continues in this process, without disk faults.
 func init() {
 	const inside = "HIGHWATER_CHAOS_INSIDE"
 	rerunWithMounts = func(ctx context.Context, self string) (did bool, err error) {
@@ -22,7 +22,7 @@ func init() {
 		again.SysProcAttr = &syscall.SysProcAttr{
 			Cloneflags:   syscall.CLONE_NEWUSER,
 			Unshareflags: syscall.CLONE_NEWNS,
-			Setpgid:      true, // a terminal's signals reach it through this process, once
+			Setpgid:      true, // the child gets a terminal's signals only once, through this process
 			UidMappings:  []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getuid(), Size: 1}},
 			GidMappings:  []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getgid(), Size: 1}},
 		}

@@ -7,7 +7,8 @@ import (
 	"github.com/willabides/kongplete"
 )
 
-// completeCommand is how the completion scripts call the binary, with the command line in $COMP_LINE.
+// completeCommand is the argument with which the completion scripts call the binary. They pass the command line in
+// $COMP_LINE.
 const completeCommand = "__complete"
 
 //go:embed completion

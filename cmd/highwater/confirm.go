@@ -15,10 +15,11 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// tokensAndSequences names what a floor enlarges.
+// tokensAndSequences names, in warnings, the numbers that grow when the floor is raised.
 const tokensAndSequences = "tokens, and sequences without an explicit start,"
 
-// enlarges reports whether a counter that continues above to outgrows columns that were wide enough for from.
+// enlarges reports whether a counter that jumps from the value from to the value to outgrows the columns that were wide
+// enough before: whether it reaches a 32-bit limit or recovery.LargeToken.
 func enlarges(from, to lease.Token) bool {
 	crosses := func(limit lease.Token) bool { return from < limit && to >= limit }
 	return crosses(math.MaxInt32) || crosses(math.MaxUint32) || crosses(recovery.LargeToken)
@@ -34,14 +35,15 @@ func warnOfGrowth(out *streams, action, what string, from, to lease.Token) bool 
 	return true
 }
 
-// warn prints a warning that a question may follow.
+// warn prints a warning that may precede a request for confirmation.
 func warn(out *streams, text string) {
 	if !out.JSON || isTerminal(out.Err) { // a program expects only JSON on stderr
 		fmt.Fprintln(out.Err, "warning:", printable.Text(text))
 	}
 }
 
-// requireConsent asks before a step that has the given risk. Nobody can reply without a terminal, so a script needs --yes.
+// requireConsent asks for confirmation of a step that has the given risk, and returns an error unless the user agrees.
+// Nobody can reply without a terminal, so a script needs --yes.
 func requireConsent(ctx context.Context, out *streams, question, risk string) error {
 	if !isTerminal(os.Stdin) || !isTerminal(out.Err) {
 		return lease.BadRequest("--yes", "is required without a terminal, because %s; nothing was changed", risk)
@@ -52,12 +54,13 @@ func requireConsent(ctx context.Context, out *streams, question, risk string) er
 	return nil
 }
 
-// growthFlags is embedded by commands that ask only before they enlarge a counter.
+// growthFlags is embedded by commands that ask for confirmation only before they enlarge a counter.
 type growthFlags struct {
 	Yes bool `help:"Do not ask before making small tokens or values large. Without a terminal, that requires this flag."`
 }
 
-// confirmGrowth warns and asks. The step cannot be undone, and a column that is too narrow can truncate two values to one.
+// confirmGrowth warns and asks for confirmation if an action enlarges a counter. The action cannot be undone, and a
+// column that is too narrow can truncate two values to the same number.
 func (f growthFlags) confirmGrowth(ctx context.Context, out *streams, action, what string, from, to lease.Token) error {
 	if !warnOfGrowth(out, action, what, from, to) || f.Yes {
 		return nil

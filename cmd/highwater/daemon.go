@@ -11,10 +11,11 @@ import (
 	"github.com/highwater/highwater/internal/platform"
 )
 
-// daemonCommands run until they are stopped.
+// daemonCommands are the commands that run until they are stopped.
 var daemonCommands = []string{"serve", "dev", "fence proxy"}
 
-// daemonCommand returns the command that args select, if it is one of daemonCommands and will run.
+// daemonCommand returns the command that args select, if it is one of daemonCommands. It reports false if args only ask
+// for the help or the version, or if the platform cannot run daemons.
 func daemonCommand(args []string) (name string, ok bool) {
 	onlyPrints := func(arg string) bool { return arg == "--help" || arg == "-h" || arg == "--version" }
 	if !platform.Unix || slices.ContainsFunc(args, onlyPrints) {

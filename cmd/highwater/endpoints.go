@@ -35,7 +35,8 @@ type clientFlags struct {
 	printFlags
 }
 
-// bindClient is called by execute. A kong hook would turn its error into a usage error.
+// bindClient creates the client and makes it available to the command's Run method. execute calls it, because a kong
+// hook would turn its error into a usage error.
 func (f clientFlags) bindClient(command *kong.Context) error {
 	c, err := f.client()
 	command.Bind(c)
@@ -63,7 +64,8 @@ func (f clientTLSFlags) load() (*tls.Config, error) {
 	return config.Clone(), err
 }
 
-// apiKey returns "" if there is none, or if the client is to follow a file.
+// apiKey returns the API key from HIGHWATER_API_KEY, or from a pipe that HIGHWATER_API_KEY_FILE names. It returns "" if
+// there is no key, or if the key is in an ordinary file, which the client reads and reloads itself.
 func apiKey() (string, error) {
 	path := keyfile.FromEnvironment()
 	if setting.APIKey() != "" || !isPipe(path) {
@@ -127,7 +129,7 @@ func (f *floorArg) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// checkName accepts a missing argument, which kong reports after Validate.
+// checkName validates a name. It accepts an empty name, because kong reports a missing argument after Validate.
 func checkName(argument, name string) error {
 	if name == "" {
 		return nil

@@ -15,15 +15,16 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// proxyAuthority has the flags with which a proxy asks the cluster. They are not the usual ones, because an operator's
-// HIGHWATER_ENDPOINTS must not switch that on.
+// proxyAuthority has the flags with which a proxy asks the cluster to confirm tokens. They differ from endpointFlags,
+// because an operator's HIGHWATER_ENDPOINTS must not turn confirmation on.
 type proxyAuthority struct {
 	Authority   authorityURLs `placeholder:"URLS" help:"Comma-separated URLs of the cluster, which must then confirm that each token holds its resource's lease."`
 	AuthorityCA string        `name:"authority-ca" placeholder:"FILE" help:"CA bundle that verifies the nodes. Default: HIGHWATER_TLS_CA, or the system roots."`
 	NoAuthority bool          `help:"Allow a new state directory without --authority. Stale tokens then pass if it replaces a lost one. --authority overrides this."`
 }
 
-// authorityURLs cannot be given empty, so that an unset shell variable does not remove the protection.
+// authorityURLs is the value of --authority. It must not be empty, so that an unset shell variable does not remove the
+// protection.
 type authorityURLs setting.URLs
 
 // Decode is called by kong.
@@ -34,7 +35,8 @@ func (l *authorityURLs) Decode(ctx *kong.DecodeContext) error {
 	return errors.New("must name at least one URL like https://n1:8400; to use none, remove the setting")
 }
 
-// checkNewState refuses to create a state that nothing vouches for. A new directory looks like one that was lost.
+// checkNewState refuses to create a proxy's state unless --authority or --no-authority is given. A new state directory
+// cannot be told from a directory whose marks were lost.
 func (a proxyAuthority) checkNewState(dir string) error {
 	if len(a.Authority) > 0 || a.NoAuthority || !isNewState(dir) {
 		return nil

@@ -6,9 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// holdConnections makes the system ignore attempts to connect until release is called, even if l is closed. A client's
-// system then repeats its attempt, which is refused or reaches the next proxy. Refusing at once would use up a tool's
-// retries while requests drain, and a connection that is accepted and then reset is not retried by every tool.
+// holdConnections makes the kernel ignore attempts to connect until release is called, even if l is closed. The
+// client's kernel then retries, and is refused or reaches the next proxy. Refusing at once would use up a tool's
+// retries while requests drain, and not every tool retries a connection that is accepted and then reset.
 func holdConnections(l *net.TCPListener) (release func()) {
 	socket, err := l.File() // a second descriptor keeps the socket open
 	if err != nil {
@@ -23,7 +23,7 @@ func holdConnections(l *net.TCPListener) (release func()) {
 			filterErr = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll)
 		})
 	}
-	if err != nil || filterErr != nil { // connections are refused instead
+	if err != nil || filterErr != nil { // without the filter, connections are refused
 		release()
 	}
 	return release

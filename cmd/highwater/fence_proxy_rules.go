@@ -10,14 +10,16 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// These match what would become part of a resource's name by mistake. systemd removes the space before a comment that
-// follows a quoted value. "invoice #{id}" and "build #1" are names.
+// These patterns match a separator or a comment after a rule, which would become part of the resource's name by
+// mistake. systemd removes the space before a comment that follows a quoted value. "invoice #{id}" and "build #1" are
+// names, and do not match.
 var (
 	ruleSeparator = regexp.MustCompile(`[,;\\]$`)
 	ruleComment   = regexp.MustCompile(`#\s|\s#($|[^{0-9])`)
 )
 
-// splitRules splits the values that have several rules into lines. A single rule may span lines.
+// splitRules returns the rules in the values of --rule. A value that has several rules is split into lines. A value
+// with a single rule may span lines.
 func splitRules(values []string, logger hclog.Logger) (rules []string, _ error) {
 	for _, value := range values {
 		if strings.Count(value, "=>") < 2 {

@@ -37,7 +37,7 @@ type pruneResult struct {
 
 // Validate is called by kong.
 func (p *fencePrune) Validate() error {
-	if p.LockTimeout == 0 { // which the library takes as its default, and PostgreSQL as no limit
+	if p.LockTimeout == 0 { // the library would take zero as its default, and PostgreSQL as no limit
 		return lease.BadRequest("--lock-timeout", "must be from 1ms to 24h")
 	}
 	return nil
@@ -60,7 +60,8 @@ func (p *fencePrune) Run(ctx context.Context, out *streams) error {
 	return out.print(result, result.print)
 }
 
-// pruneProgress reports the first removal, and otherwise at most once a second.
+// pruneProgress returns a function that prints a prune's progress: when removal begins, and otherwise at most once a
+// second.
 func pruneProgress(out *streams) func(fence.Pruned) {
 	shown, removing := time.Now(), false
 	return func(p fence.Pruned) {

@@ -55,7 +55,7 @@ func lastToken(c *client.Client) guards.LastToken {
 	}
 }
 
-// describeCluster names a cluster by its endpoints and, if the API key may read it, its ID.
+// describeCluster names a cluster by its endpoints and, if the API key may read the cluster's ID, by that ID.
 func describeCluster(ctx context.Context, c *client.Client, endpoints []string) string {
 	var shown []string
 	for _, endpoint := range endpoints {

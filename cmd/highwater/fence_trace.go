@@ -47,7 +47,7 @@ func (f *fenceTrace) Validate() (err error) {
 	return err
 }
 
-// Run traces the command, or whatever writes until a signal arrives.
+// Run traces the command's writes. Without a command, it traces all writes until a signal arrives.
 func (f *fenceTrace) Run(ctx context.Context, out *streams) error {
 	if !signal.Ignored(syscall.SIGHUP) { // closing the terminal must not leave the triggers
 		var stop func()
@@ -61,7 +61,7 @@ func (f *fenceTrace) Run(ctx context.Context, out *streams) error {
 			if len(f.Command) > 0 {
 				return f.runCommand(ctx, out)
 			}
-			// Also with --json, because a script must wait for this line.
+			// This line is printed even with --json, because a script must wait for it.
 			fmt.Fprintf(out.Err, "ready: watching %s; run the job, then press Ctrl-C or send SIGTERM\n", trace.Tables(tables))
 			select {
 			case <-ctx.Done():
@@ -99,7 +99,8 @@ func (f *fenceTrace) confirm(ctx context.Context, out *streams, database string,
 	return nil
 }
 
-// runCommand forwards a signal as SIGTERM, and kills a command that is still running 10 s later.
+// runCommand runs the traced command. It forwards a signal as SIGTERM, and kills the command if it is still running 10
+// s later.
 func (f *fenceTrace) runCommand(ctx context.Context, out *streams) error {
 	cmd := exec.CommandContext(ctx, f.Command[0], f.Command[1:]...)
 	if errors.Is(cmd.Err, exec.ErrDot) { // see lookPath

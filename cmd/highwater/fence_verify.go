@@ -120,8 +120,8 @@ func (v *fenceVerify) check(
 			return report, err
 		}
 		options.Resource, options.Owners = v.Resource, true
-		// A closed terminal or pipe must not kill the process before the value is restored. SIGPIPE does not
-		// interrupt the check, because a restart of the store can cause it too.
+		// A closed terminal or pipe must not kill the process before the check has restored the user's data. SIGPIPE
+		// does not interrupt the check, because a restart of the store can cause that signal too.
 		var stop context.CancelFunc
 		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
 		defer stop()
@@ -186,9 +186,9 @@ func (v *fenceVerify) check(
 // restart runs --restart to completion even if the check is interrupted, because cleaning up needs the store.
 func (v *fenceVerify) restart(w io.Writer) error {
 	cmd := exec.Command("/bin/sh", "-c", v.Restart)
-	platform.SetProcessGroup(cmd) // Ctrl-C must not reach it
+	platform.SetProcessGroup(cmd) // Ctrl-C must not reach the command
 	cmd.Stdout, cmd.Stderr = w, w
-	cmd.WaitDelay = time.Second // a server that it starts may keep the pipes open
+	cmd.WaitDelay = time.Second // a server that the command starts may keep the pipes open
 	err := cmd.Run()
 	if errors.Is(err, exec.ErrWaitDelay) {
 		return nil
@@ -210,10 +210,10 @@ type verifyLeases struct {
 	held   map[string]*client.Held
 }
 
-// verifyTTL is short, because a check that is killed leaves its leases to expire.
+// verifyTTL is the TTL of a check's leases. It is short, because a check that is killed leaves its leases to expire.
 const verifyTTL = 15 * time.Second
 
-// Acquire passes the resource to the next holder.
+// Acquire releases the resource's previous lease, if any, and acquires the resource for holder.
 func (l verifyLeases) Acquire(ctx context.Context, resource, holder string) (lease.Lease, error) {
 	if previous := l.held[resource]; previous != nil {
 		if err := context.Cause(previous.Context()); errors.Is(err, lease.ErrLeaseLost) {
@@ -231,7 +231,7 @@ func (l verifyLeases) Acquire(ctx context.Context, resource, holder string) (lea
 	return held.Lease(), nil
 }
 
-// Close releases the leases. Any that it cannot release expire.
+// Close releases the leases. A lease that cannot be released expires.
 func (l verifyLeases) Close() {
 	var all sync.WaitGroup
 	for _, held := range l.held {

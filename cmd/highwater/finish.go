@@ -48,7 +48,7 @@ TARGET is ` + targetForms + `.
 // startArg is a value of --sequence.
 type startArg recovery.Start
 
-// UnmarshalText is called by kong. It splits at the last equals sign, because a name can contain one.
+// UnmarshalText is called by kong. It splits at the last equals sign, because a name can contain an equals sign.
 func (s *startArg) UnmarshalText(text []byte) error {
 	at := strings.LastIndex(string(text), "=")
 	if at < 0 {
@@ -83,7 +83,8 @@ func startsOf(args []startArg) (starts []recovery.Start) {
 	return starts
 }
 
-// Run reads everything before it changes anything, so that a guard that is down or a wrong start leaves no trace.
+// Run finishes a recovery. It reads everything before it changes anything, so that an unreachable guard or a wrong
+// --sequence leaves the cluster unchanged.
 func (f *finishRecovery) Run(ctx context.Context, out *streams) error {
 	c, err := f.connect(ctx, out)
 	if err != nil {
@@ -125,7 +126,7 @@ func (f *finishRecovery) Run(ctx context.Context, out *streams) error {
 	})
 }
 
-// connect returns a client that begins with the endpoints that serve, because the others may be lost machines.
+// connect returns a client that tries the serving endpoints first, because the other endpoints may be lost machines.
 func (f *finishRecovery) connect(ctx context.Context, out *streams) (*client.Client, error) {
 	views := f.nodes().AskAll(ctx)
 	if f.Resume {
@@ -199,7 +200,8 @@ type resumedPlan struct {
 
 // thenResume resumes the cluster after the plan has been carried out, and prints the result of both.
 func (f *finishRecovery) thenResume(ctx context.Context, out *streams, plan *recovery.Plan) error {
-	// If the command is killed once it has resumed, this is how the operator knows that the recovery was finished.
+	// Print before resuming, so that the operator knows that the recovery was finished even if the command is then
+	// killed.
 	if !out.JSON {
 		if err := out.print(nil, func(w io.Writer) { printFinished(w, plan) }); err != nil {
 			return err

@@ -81,8 +81,9 @@ func printFinished(w io.Writer, p *recovery.Plan) {
 	}
 }
 
-// describeKept says what a restore or a recovery does with the leases on some resources. The last is over after longest.
-// Records block no work, so the nodes leave them out of both figures.
+// describeKept says what a restore or a recovery does with the leases that it keeps. resources is the number of held
+// resources, and longest is the time until the last lease ends. Records block no work, so the nodes leave them out of
+// both figures.
 func describeKept(resources int, longest time.Duration) string {
 	if resources == 0 {
 		return "No resource is held."

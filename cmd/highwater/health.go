@@ -22,14 +22,15 @@ const certificateHint = "a certificate was rejected; check --tls-ca, --tls-cert 
 type health struct {
 	clientFlags
 	Cluster bool `env:"-" help:"Check the whole cluster, through every endpoint. Exit with 0 if it is healthy, so that a node may stop, 1 if it is degraded or full, and 69 if it cannot grant."`
-	// HIGHWATER_WAIT may be set for acquire and lock.
+	// Wait has no environment variable, because HIGHWATER_WAIT may be set for acquire and lock.
 	Wait time.Duration `default:"0s" env:"-" help:"How long to wait for the node to become ready, or the cluster healthy, as after a start (up to 24h)."`
 }
 
 // Validate is called by kong.
 func (h *health) Validate() error { return checkWait(h.Wait) }
 
-// Run asks only the first endpoint without --cluster, so that one container's health check does not depend on another.
+// Run checks a node's readiness or the cluster's health. Without --cluster it asks only the first endpoint, so that one
+// container's health check does not depend on another container.
 func (h *health) Run(ctx context.Context, c *client.Client, out *streams) error {
 	if h.Cluster {
 		return h.runCluster(ctx, c, out)
@@ -57,7 +58,7 @@ func (h *health) Run(ctx context.Context, c *client.Client, out *streams) error 
 	return out.print(map[string]bool{"ready": true}, func(w io.Writer) { fmt.Fprintln(w, "ready") })
 }
 
-// sleep returns early, with an error, if ctx ends.
+// sleep waits for d. It returns early, with an error, if ctx ends.
 func sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):

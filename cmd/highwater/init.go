@@ -127,8 +127,8 @@ func printStep(w io.Writer, title string, commands ...string) {
 	}
 }
 
-// copyCommands work for new and running machines. The files arrive in a subdirectory and get their owner there, so a
-// node never finds one that is incomplete or unreadable.
+// copyCommands returns the shell commands that copy each node's files to its machine, whether new or running. The files
+// arrive in a subdirectory and get their owner there, so a node never finds an incomplete or unreadable file.
 func copyCommands(nodes []setup.Written) (commands []string) {
 	for _, n := range nodes {
 		if n.InPlace {
@@ -163,7 +163,8 @@ func printCheck(w io.Writer, operatorFile string) {
 	printStep(w, "To check the cluster:", ". "+shellPath(operatorFile), "highwater health --cluster --wait 1m")
 }
 
-// shellPath returns a path that a shell neither searches for nor passes on as an option or a remote file.
+// shellPath returns a quoted path for a shell command. A relative path begins with "./", so that it is neither searched
+// for in PATH nor taken for an option or a remote file.
 func shellPath(parts ...string) string {
 	path := filepath.Join(parts...)
 	if !filepath.IsAbs(path) {

@@ -30,7 +30,7 @@ type keyNew struct {
 	Audience string `help:"Audience of those tokens. Default: highwater."`
 }
 
-// identity returns the line that accepts tokens, and whether the flags ask for one.
+// identity returns the auth file's line that accepts an issuer's tokens, and whether the flags ask for such a line.
 func (k *keyNew) identity() (_ auth.Line, ok bool) {
 	return auth.Line{
 		Name: k.Name, Issuer: k.Issuer, Subject: k.Subject, Audience: cmp.Or(k.Audience, auth.DefaultAudience),
@@ -111,7 +111,8 @@ func (k *keyNew) add(out *streams, made newKey) error {
 	})
 }
 
-// printIdentity writes only the line to stdout, so that it can be appended to the auth file.
+// printIdentity prints the line that accepts an issuer's tokens. Only that line goes to stdout, so that the output can
+// be appended to the auth file.
 func printIdentity(out *streams, line auth.Line) error {
 	text, err := json.Marshal(line, json.Deterministic(true))
 	if err != nil {

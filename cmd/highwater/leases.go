@@ -323,7 +323,8 @@ func (t *token) Run(ctx context.Context, c *client.Client, out *streams) error {
 	})
 }
 
-// leaseTable puts each remark in its row, because scripts take each line for a lease, and cron mails what is on stderr.
+// leaseTable prints a table of leases. A remark about a lease goes in the lease's row, because scripts take each line
+// for a lease, and cron mails whatever is on stderr.
 func leaseTable(w io.Writer, leases []lease.Lease, describe func(record) string) {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "RESOURCE\tTOKEN\tHOLDER\tREMAINING\tTTL\tGRANTED AT")
@@ -359,7 +360,7 @@ func checkTTL(ttl time.Duration) error {
 	return nil
 }
 
-// checkOptionalTTL also accepts zero, which keeps the current TTL.
+// checkOptionalTTL is like checkTTL, but also accepts zero, which keeps the current TTL.
 func checkOptionalTTL(ttl time.Duration) error { return checkTTL(cmp.Or(ttl, lease.DefaultTTL)) }
 
 func checkWait(wait time.Duration) error {

@@ -33,7 +33,8 @@ func (c *commandLine) Decode(ctx *kong.DecodeContext) error {
 	return nil
 }
 
-// expand accepts "-- COMMAND…", and the two forms of flock(1): "COMMAND…" and "-c STRING".
+// expand returns the program and arguments to run. It accepts "-- COMMAND…", and the two forms of flock(1): "COMMAND…"
+// and "-c STRING".
 func (c commandLine) expand() (commandLine, error) {
 	switch {
 	case len(c) == 0 || len(c) == 1 && c[0] == "--":

@@ -43,8 +43,8 @@ func (l lockJob) endOf(held *client.Held, result supervisor.Result) error {
 	return hint.With(err, "%s", advice)
 }
 
-// lossOf explains why the supervisor terminated the job. It does that before the client counts the lease as lost.
-// terminated says what was terminated, as a clause.
+// lossOf explains why the supervisor terminated the job. The supervisor does so before the client counts the lease as
+// lost. terminated is a clause that says what was terminated.
 func lossOf(held *client.Held, terminated string) error {
 	failure := held.RenewalError()
 	loss := context.Cause(held.Context())

@@ -9,7 +9,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// useProxy adds the seal of --fence-proxy. Like the command's requests, it does not go through another HTTP proxy.
+// useProxy adds the proxy of --fence-proxy to the targets to seal. Like the command's requests, the seal does not go
+// through another HTTP proxy.
 func (l *lockJob) useProxy(ctx context.Context, text string) (err error) {
 	if l.proxy, err = parseFenceProxy(text); err != nil {
 		return err
@@ -24,7 +25,7 @@ func (l *lockJob) useProxy(ctx context.Context, text string) (err error) {
 	return err
 }
 
-// parseFenceProxy validates --fence-proxy. The error does not quote it, because it may have a password.
+// parseFenceProxy validates --fence-proxy. The error does not quote the value, which may contain a password.
 func parseFenceProxy(text string) (*url.URL, error) {
 	defaultPorts := map[string]string{"http": ":80", "https": ":443"}
 	u, err := url.Parse(text)
@@ -32,14 +33,14 @@ func parseFenceProxy(text string) (*url.URL, error) {
 		strings.Trim(u.Path, "/")+u.RawQuery+u.Fragment != "" {
 		return nil, lease.BadRequest("--fence-proxy", "must be http://HOST:PORT or https://HOST:PORT, without a user or a path")
 	}
-	if u.Port() == "" { // curl would assume 1080
+	if u.Port() == "" { // curl would assume port 1080
 		u.Host = strings.TrimSuffix(u.Host, ":") + defaultPorts[u.Scheme]
 	}
 	return &url.URL{Scheme: u.Scheme, Host: u.Host}, nil
 }
 
-// withFenceProxy replaces the HTTP proxy of an environment. curl reads only the lower-case name, and Go prefers the
-// other.
+// withFenceProxy replaces the HTTP proxy of an environment. It sets two variables, because curl reads only http_proxy,
+// and Go prefers HTTP_PROXY.
 func withFenceProxy(env []string, proxy url.URL, resource string, token lease.Token) []string {
 	proxy.User = url.UserPassword(proxyuser.For(resource), token.String())
 	return append(withoutVariables(env, "http_proxy", "HTTP_PROXY"), "http_proxy="+proxy.String(), "HTTP_PROXY="+proxy.String())

@@ -10,8 +10,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// explainSkip returns what to print if the lease was held, or nil. --quiet hides only a skip within the holder's own
-// period. A run that hangs would otherwise stop a schedule in silence.
+// explainSkip returns the error to print when the job is skipped because the lease is held, or nil to print nothing.
+// --quiet hides a skip only while the holder is within its own period. A run that hangs would otherwise stop a schedule
+// in silence.
 func (l lockJob) explainSkip(ctx context.Context, held error) error {
 	if !l.Quiet {
 		return held
@@ -31,14 +32,15 @@ func (l lockJob) explainSkip(ctx context.Context, held error) error {
 func (l lockJob) findOverdue(ctx context.Context) (_ lease.Lease, found bool, _ error) {
 	period := l.MinHold
 	if l.Once != nil {
-		period = 2 * l.Wait // this host's wait, and as much before it for a host that started earlier
+		period = 2 * l.Wait // this host's wait, and as long again for a host that started earlier
 	}
 	if period == 0 {
 		return lease.Lease{}, false, nil
 	}
 	holders, err := l.holders(ctx)
 	for _, holder := range holders {
-		// A node that has not applied the grant yet reports no minimum hold, so the age must agree.
+		// A node that has not applied the grant yet reports no minimum hold, so the lease's age must exceed the period
+		// too.
 		if time.Since(holder.GrantedAt) <= period {
 			continue
 		}
@@ -49,7 +51,7 @@ func (l lockJob) findOverdue(ctx context.Context) (_ lease.Lease, found bool, _ 
 	return lease.Lease{}, false, err
 }
 
-// holders returns the live lease of the resource, or those of the pool's slots.
+// holders returns the live lease of the resource, or with --limit the live leases of the pool's slots.
 func (l lockJob) holders(ctx context.Context) (holders []lease.Lease, _ error) {
 	name := string(l.Name)
 	if l.Limit == nil {

@@ -14,13 +14,15 @@ import (
 )
 
 const (
-	// minSealWait is how long the seals may take if less than that is left of --wait. Without a limit, one stuck
-	// host would keep the lease, and all others would skip the job without a word.
+	// minSealWait is how long the seals may take even if less is left of --wait. Without a limit, one stuck host would
+	// keep the lease, and all other hosts would silently skip the job.
 	minSealWait = 30 * time.Second
-	// minDrainTime outlasts a proxy with default settings. That lets an older write run for as long as a quarantine,
-	// then aborts it, and then quarantines its resource.
+	// minDrainTime is the least time that a seal waits for a draining proxy. It outlasts a proxy with default settings,
+	// which lets an older write run for as long as a quarantine, then aborts the write, and then quarantines its
+	// resource.
 	minDrainTime = 2*fencehttp.DefaultQuarantine + minSealWait
-	// sealRetryDelay is the pause between attempts. It is short, because a busy guard has already made the last one wait.
+	// sealRetryDelay is the pause between attempts to seal. It is short, because a busy guard has already made the
+	// previous attempt wait.
 	sealRetryDelay = 100 * time.Millisecond
 )
 
@@ -54,7 +56,8 @@ func parseSealTargets(ctx context.Context, values []string, flags tlsLoader) ([]
 // sealAll presents the token of ctx to each target in turn. It names no holder, because a guard would then reject the
 // job's writes under any other name.
 //
-// The targets share limit. A proxy that is draining gets at least minDrainTime, which does not count against the others.
+// limit is the time for all targets together. A proxy that is draining gets at least minDrainTime, which does not count
+// against the other targets.
 func sealAll(ctx context.Context, targets []sealTarget, limit time.Duration, note func(string)) error {
 	tokens := fence.Tokens(ctx)
 	for i := range tokens {
@@ -95,7 +98,7 @@ func sealAll(ctx context.Context, targets []sealTarget, limit time.Duration, not
 // sealTimeout holds the last error of a seal whose time ran out.
 type sealTimeout struct{ error }
 
-// seal presents the token, and repeats that until end for as long as retry accepts the error.
+// seal presents the token. It retries until the time end, for as long as retry accepts the error.
 func (t sealTarget) seal(ctx context.Context, end time.Time, retry func(error) bool) error {
 	ctx, cancel := context.WithDeadline(ctx, end)
 	defer cancel()
@@ -104,7 +107,7 @@ func (t sealTarget) seal(ctx context.Context, end time.Time, retry func(error) b
 		select {
 		case <-ctx.Done():
 		case <-time.After(sealRetryDelay):
-			// An attempt that ctx cuts short says less than the previous one.
+			// If ctx cuts an attempt short, keep the previous attempt's error, which says more.
 			if next := t.present(ctx); next == nil || ctx.Err() == nil {
 				err = next
 			}

@@ -16,7 +16,7 @@ func main() {
 	if command, ok := daemonCommand(os.Args[1:]); ok {
 		os.Exit(runDaemon(command, os.Args[1:]))
 	}
-	// Installed first, so that an early signal also shuts down gracefully.
+	// The handler is installed first, so that an early signal also shuts down gracefully.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	// A second signal kills the process.
 	context.AfterFunc(ctx, stop)

@@ -32,13 +32,13 @@ const (
 type nodePrune struct {
 	clientFlags
 	Keep []string `required:"" env:"-" placeholder:"ID" help:"Nodes to keep. Each must be a healthy voter."`
-	// The chart sets these through the environment.
+	// The Helm chart sets the following flags through the environment.
 	CheckRestart string `enum:"no,upgrade,rollback" default:"no" help:"Helm hook: fail if a restart risks the quorum."`
 	BestEffort   bool   `help:"Helm hook: remove nodes even if a kept one is unhealthy, and only warn about failures. Removals still keep a quorum."`
 	OnlyIfExists string `hidden:"" placeholder:"FILE" help:"Helm hook: do nothing unless this file exists, which it does not before the first install."`
 }
 
-// Run removes the other nodes, one at a time. It can be repeated after a failure.
+// Run removes the nodes that --keep does not name, one at a time. It can be repeated after a failure.
 func (n *nodePrune) Run(ctx context.Context, c *client.Client, out *streams) error {
 	keep := strings.Fields(strings.Join(n.Keep, " "))
 	if len(keep) == 0 {
@@ -73,7 +73,7 @@ func (n *nodePrune) Run(ctx context.Context, c *client.Client, out *streams) err
 	})
 }
 
-// prune returns the nodes that it removed.
+// prune removes the nodes that are not in keep, and returns their IDs.
 func (n *nodePrune) prune(ctx context.Context, c *client.Client, keep []string) ([]string, error) {
 	view := n.membership
 	if n.CheckRestart != "no" {
@@ -87,7 +87,8 @@ func (n *nodePrune) prune(ctx context.Context, c *client.Client, keep []string) 
 	if err != nil {
 		return nil, err
 	}
-	// A removal has the stricter check: every kept node must be a healthy voter.
+	// checkRestart is not needed if nodes are removed, because planPrune is then stricter: every kept node must be a
+	// healthy voter.
 	if len(surplus) == 0 && n.CheckRestart != "no" {
 		return nil, checkRestart(seen, keep, n.CheckRestart == "rollback")
 	}
@@ -105,8 +106,8 @@ func (n *nodePrune) prune(ctx context.Context, c *client.Client, keep []string) 
 	return surplus, nil
 }
 
-// pruneWhatIsPossible is for nodes that are about to stop whatever happens. Each one that stays a member then counts
-// against the quorum, so an unhealthy kept node is no reason to leave it.
+// pruneWhatIsPossible removes surplus nodes that are about to stop whatever happens. Each stopped node that stays a
+// member counts against the quorum, so an unhealthy kept node is no reason to skip the removal.
 func (n *nodePrune) pruneWhatIsPossible(ctx context.Context, c *client.Client, keep []string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, bestEffortTimeout)
 	defer cancel()
@@ -159,7 +160,7 @@ func (n *nodePrune) freshMembership(ctx context.Context, c *client.Client) (wire
 	}
 }
 
-// planPrune returns the nodes to remove, or an error if there are any and a kept node is not a healthy voter.
+// planPrune returns the nodes to remove. It fails if there are nodes to remove and a kept node is not a healthy voter.
 func planPrune(seen wire.Cluster, keep []string) ([]string, error) {
 	if seen.Leader == "" {
 		return nil, hint.With(errors.New("no leader is known"), "run highwater status")
@@ -177,8 +178,8 @@ func planPrune(seen wire.Cluster, keep []string) ([]string, error) {
 	return surplus, nil
 }
 
-// leftPaused returns the paused voters of a cluster that grants without them. They count as down. If the pause has
-// stopped grants, it returns none: a recovery is in progress, which restarts and removes paused nodes.
+// leftPaused returns the paused voters of a cluster that grants without them. Such voters count as down. If the pause
+// has stopped grants, leftPaused returns none: a recovery is in progress, which restarts and removes paused nodes.
 func leftPaused(seen wire.Cluster) (paused []string) {
 	voters, granting := 0, 0
 	for _, n := range seen.Nodes {
@@ -198,8 +199,8 @@ func leftPaused(seen wire.Cluster) (paused []string) {
 	return paused
 }
 
-// surplusNodes returns the members that are not kept. Unhealthy and paused ones go first, which preserves the
-// quorum, and the leader last, so that leadership moves only once.
+// surplusNodes returns the members that are not kept, in the order of removal. Unhealthy and paused members go first,
+// which preserves the quorum. The leader goes last, so that leadership moves only once.
 func surplusNodes(seen wire.Cluster, keep []string) []string {
 	var unhealthy, paused, healthy, leader []string
 	for _, n := range seen.Nodes {

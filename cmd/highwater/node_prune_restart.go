@@ -16,9 +16,9 @@ const restartOverride = "repair the cluster first; to override this check, set s
 // ordinal. The controller restarts pods from the last to the first and waits for each, but before Kubernetes 1.37 it
 // ignores the state of the pods that it has not reached. The chart's check.yaml applies the same rule to readiness.
 //
-// The update is safe if one more voter may fail. Otherwise it can proceed only if the controller reaches every pod
-// that is not a healthy voter before any that is. Such a pod is about to join, or is the one that a failed upgrade
-// stopped at. A voter that was left paused counts as unhealthy.
+// The update is safe if one more voter may fail. Otherwise it can proceed only if the controller reaches every pod that
+// is not a healthy voter before it reaches any healthy voter. A pod that is not a healthy voter is about to join, or is
+// where a failed upgrade stopped. A voter that was left paused counts as unhealthy.
 //
 // A healthy cluster of one or two nodes therefore passes, although no restart of it can keep the quorum.
 func checkRestart(seen wire.Cluster, pods []string, rollback bool) error {

@@ -2,5 +2,5 @@
 
 package main
 
-// withOwnerHint adds nothing where files have no owning user ID.
+// withOwnerHint returns err unchanged, because files have no owning user ID on this platform.
 func withOwnerHint(err error, _ string) error { return err }

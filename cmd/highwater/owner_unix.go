@@ -15,8 +15,8 @@ import (
 	"github.com/highwater/highwater/internal/hint"
 )
 
-// withOwnerHint names this process's user and the owner of what is in its way, if err denies access to the data
-// directory. In a container, neither is easy to find out.
+// withOwnerHint adds a hint to err, if err denies access to the data directory. The hint names this process's user and
+// the owner of the inaccessible path. In a container, neither is easy to find out.
 func withOwnerHint(err error, dataDir string) error {
 	denied, ok := errors.AsType[*fs.PathError](err)
 	if !ok || !errors.Is(denied, fs.ErrPermission) || dataDir == "" {
@@ -46,7 +46,7 @@ func withOwnerHint(err error, dataDir string) error {
 		describeUser(os.Geteuid()), path, describeUser(owner), info.Mode().Perm(), remedy)
 }
 
-// describeUser returns a user's ID, and its name if this system knows one.
+// describeUser returns a user's ID, followed by the user's name if this system knows it.
 func describeUser(uid int) string {
 	id := strconv.Itoa(uid)
 	if known, err := user.LookupId(id); err == nil {

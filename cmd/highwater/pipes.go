@@ -55,7 +55,8 @@ func (s spool) Close() error {
 	return s.File.Close()
 }
 
-// openRereadable opens a regular file, or spools anything else. The path "-" selects stdin.
+// openRereadable opens path for reading and seeking. A regular file is opened directly, and a pipe is first copied to a
+// temporary file. The path "-" selects stdin.
 func openRereadable(ctx context.Context, path string) (_ io.ReadSeekCloser, err error) {
 	source := os.Stdin
 	if path != "-" {

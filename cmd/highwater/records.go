@@ -9,7 +9,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// record is a lease that nobody holds in order to work. The results of its methods contain untrusted text.
+// record is a lease that stores a fact, such as the success of a run, instead of protecting work. The results of its
+// methods contain untrusted text.
 type record struct {
 	lease.Lease
 	once.Description
@@ -36,7 +37,7 @@ func (r record) statement() string {
 	return fmt.Sprintf("%s, left by %s at %s", r.label(), r.Holder, wire.Time(r.GrantedAt))
 }
 
-// details is statement with the time until the record is forgotten, and with its purpose.
+// details returns the record's statement, the time until the record is forgotten, and the record's purpose.
 func (r record) details() string {
 	details := fmt.Sprintf("%s; forgotten in %v", r.statement(), r.Remaining.Round(time.Second))
 	if r.Run != "" {
@@ -45,7 +46,7 @@ func (r record) details() string {
 	return details + ". " + r.Purpose
 }
 
-// revocation is statement with what revoking the record does.
+// revocation returns the record's statement, followed by the effect of revoking the record.
 func (r record) revocation() string {
 	if r.Run != "" {
 		return r.statement() + "; this allows a rerun: the next host that starts this run repeats the job"

@@ -32,14 +32,14 @@ func (r *revoke) Validate() error {
 	return nil
 }
 
-// Run revokes exactly the lease or minimum hold that it has shown, or the one named.
+// Run revokes exactly the lease or minimum hold that it has shown, or the token that --token names.
 func (r *revoke) Run(ctx context.Context, c *client.Client, out *streams) error {
 	token := lease.Token(r.Token)
 	held, err := c.Get(ctx, r.Name) // with --token, only for the report
 	record, isRecord := recordOf(held)
 	if token == 0 {
 		switch vacant, _ := errors.AsType[*lease.Error](err); {
-		case isRecord: // nobody holds it, and the result describes it
+		case isRecord: // no process holds a record, and the result describes the record
 			token = held.Token
 		case err == nil:
 			token = held.Token
@@ -100,7 +100,8 @@ func (r *revoke) Run(ctx context.Context, c *client.Client, out *streams) error 
 	})
 }
 
-// lockDelayLeft returns the rest of a resource's lock delay, which a read describes only if it has no minimum hold.
+// lockDelayLeft returns the rest of a resource's lock delay, or zero. A read reports the delay only if the resource is
+// not also in a minimum hold.
 func lockDelayLeft(ctx context.Context, c *client.Client, resource string) time.Duration {
 	_, err := c.Get(ctx, resource)
 	if vacant, ok := errors.AsType[*lease.Error](err); ok && vacant.Reason == lease.ReasonLockDelay {

@@ -84,7 +84,8 @@ func (s *sequenceStart) withRemedy(ctx context.Context, c *client.Client, err er
 	return err
 }
 
-// confirm asks before a frozen sequence is enlarged. A deleted one cannot be told from a new one.
+// confirm asks for confirmation before a frozen sequence is enlarged. It does not ask about a deleted sequence, which
+// cannot be told from a new sequence.
 func (s *sequenceStart) confirm(ctx context.Context, c *client.Client, out *streams) error {
 	to := lease.Token(s.Start)
 	if !enlarges(0, to) {

@@ -15,13 +15,13 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// verbatimFlags hold names, SQL or shell commands, in which quotes and spaces have a meaning.
+// verbatimFlags are the flags that hold names, SQL or shell commands, in which quotes and spaces have a meaning.
 var verbatimFlags = []string{
 	"holder", "reason", "resource", "right", "sequence", "table", "columns", "maintainer", "writer", "restart", "break", "ssh",
 }
 
-// cleanSettings applies [textfile.CleanSetting] to the value of every other flag, whether that comes from the
-// command line or from the environment.
+// cleanSettings applies [textfile.CleanSetting] to the value of every flag that is not in verbatimFlags, whether the
+// value comes from the command line or from the environment.
 func cleanSettings(parser *kong.Kong) error {
 	return kong.Visit(parser.Model, func(node kong.Visitable, next kong.Next) error {
 		if flag, ok := node.(*kong.Flag); ok && !slices.Contains(verbatimFlags, flag.Name) {
@@ -44,8 +44,8 @@ type cleaningMapper struct {
 // IsBool tells kong whether the flag can appear without a value.
 func (m cleaningMapper) IsBool() bool { return m.isBool }
 
-// Decode keeps a path that exists exactly as it was written. Releases up to v0.2.0 created such directories, and
-// a node must not leave its data behind in one.
+// Decode cleans and parses a value. It does not clean a path that exists exactly as it was written. Releases up to
+// v0.2.0 created such directories, and a node must not leave its data behind there.
 func (m cleaningMapper) Decode(ctx *kong.DecodeContext, target reflect.Value) error {
 	token := ctx.Scan.Peek()
 	text, _ := token.Value.(string)

@@ -126,11 +126,11 @@ func (s *snapshotRestore) Run(ctx context.Context, c *client.Client, out *stream
 	if !s.Yes {
 		view.print(out.Err)
 	}
-	// Warn before demanding --yes, with which the warning would come too late.
+	// Warn before demanding --yes, because in a run with --yes the warning comes too late.
 	live, err := c.Floor(ctx)
 	smallest := view.LastToken
 	if err == nil {
-		smallest = min(smallest, live.LastToken) // applications may know the tokens of either side
+		smallest = min(smallest, live.LastToken) // applications may know the backup's tokens or the live cluster's
 	}
 	warnOfGrowth(out, "a restore", tokensAndSequences, smallest, recovery.LargeToken)
 	if !s.Yes && !isTerminal(os.Stdin) {

@@ -95,8 +95,8 @@ func (s *snapshotSave) fetch(ctx context.Context, f *os.File, out *streams) (bac
 	return inspectBackup(f, s.File)
 }
 
-// download writes a backup to f. After an interrupted transfer it starts again at the next endpoint, or once more at
-// the only one, which may be a load balancer.
+// download writes a backup to f. After an interrupted transfer it starts again at the next endpoint. A single endpoint
+// gets one more attempt, because it may be a load balancer.
 func (s *snapshotSave) download(ctx context.Context, f *os.File, progress *progress, out *streams) error {
 	flags := s.endpointFlags
 	for left := max(len(s.Endpoints)-1, 1); ; left-- {
@@ -128,7 +128,7 @@ func (s *snapshotSave) download(ctx context.Context, f *os.File, progress *progr
 func keepOtherBackup(path string, next cluster.BackupHeader, out *streams) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return "", nil // there is none, or this user cannot judge it
+		return "", nil // there is no such file, or this user cannot read it
 	}
 	old, err := cluster.ReadBackupHeader(f)
 	f.Close()
@@ -153,8 +153,8 @@ func keepOtherBackup(path string, next cluster.BackupHeader, out *streams) (stri
 	return kept, nil
 }
 
-// target returns the file to replace or create. It follows symbolic links and refuses devices and pipes, all of which
-// a rename would replace.
+// target returns the file to replace or create. It follows symbolic links and refuses devices and pipes, because a
+// rename would replace the link, device or pipe itself.
 func (s *snapshotSave) target() (string, error) {
 	info, err := os.Stat(s.File)
 	if err == nil && !info.Mode().IsRegular() {

@@ -18,7 +18,7 @@ var errNoLeaderSeen = &lease.Error{Code: lease.CodeNoLeader, Detail: "no endpoin
 
 type status struct{ clientFlags }
 
-// Run prints the endpoints' views in the order of the flag.
+// Run prints the endpoints' views, in the order of --endpoints.
 func (s *status) Run(ctx context.Context, out *streams) error {
 	views := s.nodes().AskAll(ctx)
 	frozen := s.nodes().FindFrozen(ctx, views)
@@ -49,7 +49,7 @@ func (s *status) Run(ctx context.Context, out *streams) error {
 		return nil
 	}
 	if at := slices.IndexFunc(views, func(v survey.View) bool { return survey.IsRefusal(v.Err) }); at >= 0 {
-		return views[at].Err // that node may well know a leader
+		return views[at].Err // a node that refused the request may well know a leader
 	}
 	return errNoLeaderSeen
 }
@@ -77,7 +77,8 @@ func printView(w io.Writer, v survey.View) {
 	fmt.Fprintf(w, "  failure tolerance: %d\n", c.Tolerance())
 }
 
-// printEachClustersWarnings groups the views by their cluster, because a split brain has several.
+// printEachClustersWarnings prints the warnings of each cluster that the views belong to. A split brain has several
+// clusters.
 func printEachClustersWarnings(w io.Writer, views []survey.View) {
 	clusters := map[string][]wire.Cluster{}
 	for _, v := range views {

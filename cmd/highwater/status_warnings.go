@@ -50,7 +50,8 @@ func differingKeys(views []survey.View) []string {
 		"give every node the same auth file", strings.Join(findings, "; "))}
 }
 
-// uncomparedKeys returns a warning that names the members of which differingKeys knows nothing, if any node has API keys.
+// uncomparedKeys returns a warning that names the members whose API keys differingKeys could not compare, because no
+// endpoint leads to them. It returns nil if no node has API keys.
 func uncomparedKeys(ctx context.Context, views []survey.View) []string {
 	var best wire.Cluster
 	for _, v := range views {
@@ -74,7 +75,7 @@ func omittedMembers(ctx context.Context, members []wire.Node, views []survey.Vie
 		return n.Healthy && !slices.ContainsFunc(views, func(v survey.View) bool { return v.Cluster != nil && v.Cluster.Node == n.ID })
 	}
 	if len(views) < 2 || !slices.ContainsFunc(members, unheard) {
-		return nil // without looking up any name
+		return nil // return early, to avoid DNS lookups
 	}
 	ctx, cancel := context.WithTimeout(ctx, survey.Timeout)
 	defer cancel()
@@ -92,8 +93,8 @@ func omittedMembers(ctx context.Context, members []wire.Node, views []survey.Vie
 	return ids
 }
 
-// strayEndpoints returns a warning for each silent endpoint that is no member's address. The members' own reports
-// cannot mention it, although it may be a node that has failed to join.
+// strayEndpoints returns a warning for each endpoint that does not respond and is no member's address. The members' own
+// reports cannot mention such an endpoint, although it may be a node that has failed to join.
 func strayEndpoints(ctx context.Context, views []survey.View) (warnings []string) {
 	var members []string
 	for _, v := range views {

@@ -24,7 +24,7 @@ type streams struct {
 	Out, Err io.Writer
 	// JSON selects one JSON value instead of text.
 	JSON bool
-	// Target completes the fence commands that a result or a hint suggests.
+	// Target is filled into the fence commands that a result or a hint suggests.
 	Target guards.Target
 	// daemon is nil unless the process runs one of daemonCommands.
 	daemon *daemon.Process
@@ -90,7 +90,7 @@ func (s *streams) fail(err error) {
 // interrupted is the error of a command that a signal has stopped.
 type interrupted struct{ error }
 
-// cancellation matches what Go and the database drivers say about that.
+// cancellation matches the text with which Go and the database drivers report a cancelled context.
 var cancellation = regexp.MustCompile(`(timeout: )?(context already done: )?context canceled`)
 
 func (e interrupted) Error() string {

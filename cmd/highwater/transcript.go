@@ -12,13 +12,13 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// printTranscript prints example commands that can be copied unchanged: they have the path by which this binary was
-// started. "go run" deletes its binary, so then they begin with a build.
+// printTranscript prints example commands that can be copied unchanged, because they have the path by which this binary
+// was started. "go run" deletes its binary, so in that case the examples begin with a build.
 func printTranscript(w io.Writer, c *server.DevCluster) {
 	first, other := c.Members[0].URL, c.Members[len(c.Members)-1].URL
 	invoice := lease.Token(42)
 	if !c.Temporary {
-		invoice += c.LastToken() // unused even if the examples ran before on the same data
+		invoice += c.LastToken() // a name that is unused even if the examples ran before on the same data
 	}
 	command, build := os.Args[0], false
 	if madeByGoRun(command) {
@@ -43,7 +43,8 @@ func madeByGoRun(path string) bool {
 	return filepath.Base(exe) == "exe" && strings.HasPrefix(filepath.Base(filepath.Dir(filepath.Dir(exe))), "go-build")
 }
 
-// In devTranscript, only commands are indented by four spaces. The tests run them.
+// devTranscript is the text that dev prints at startup. Only its commands are indented by four spaces, and the tests
+// run those lines.
 var devTranscript = template.Must(template.New("dev").Parse(`Highwater is ready, {{len .Members}} node{{if gt (len .Members) 1}}s{{end}} in this process.
 
 {{range .Members}}  {{.ID}}  {{.URL}}
