@@ -11,7 +11,8 @@ async function send(path, options) {
   return response.json().catch(noResponse);
 }
 
-// endedError says that what a dialog offers to end has ended meanwhile, and who holds the resource according to the leader.
+// endedError returns an error which says that the lease, record or hold that a dialog offers to end has already ended,
+// and who holds the resource according to the leader.
 async function endedError(what, resource, token) {
   const now = await send(item('leases', resource, {}), {}).then(
     (lease) => `, and ${printable(lease.holder)} now holds ${printable(resource)} with token ${lease.token}`,
@@ -19,7 +20,7 @@ async function endedError(what, resource, token) {
   return Object.assign(new Error(`The ${what} with token ${token} has already ended${now}`), { final: true });
 }
 
-// sendRevocation ends a lease, a record or a minimum hold, as what says.
+// sendRevocation ends a lease, a record or a minimum hold. The parameter what names the kind, for an error's message.
 async function sendRevocation(what, resource, token, reason) {
   try {
     await send(item('leases', resource, { force: true, token, ...(reason && { reason }) }), { method: 'DELETE' });
@@ -47,7 +48,8 @@ function describe(resource, { token, resources = [resource] }) {
   };
 }
 
-// revoke names the token that the user saw, so it cannot hit a later holder. It first looks up all that would end.
+// revoke opens the dialog that revokes a token. The request names the token that the user saw, so it cannot hit a later
+// holder. revoke first looks up everything that the revocation would end.
 export async function revoke(resource, token) {
   const signal = dismiss();
   let grant, taken;
@@ -66,7 +68,7 @@ export async function revoke(resource, token) {
   else offerEndOfHold(resource, fields, warning);
 }
 
-// confirmRemoval asks about a record, which has no process behind it.
+// confirmRemoval asks whether to remove a record, which no running process holds.
 function confirmRemoval(record, lease, warning) {
   const { run, label, removal } = record, job = printable(record.job);
   const what = run ? `the record of the run ${run} of ${job}` : `${label} on ${job}`;
@@ -96,10 +98,11 @@ function confirmRevocation(resource, { min_hold_remaining_ms: hold, ...fields },
       + (delay ? delayNote(delay) : ''),
     affected, warning, verb: 'Revoke', subject: `Revoking ${grant}`, field: 'reason',
     async act(reason, isOpen) {
-      // The same request would succeed if only the hold remained, as it does after a job has finished.
+      // Ask the leader first, because the revocation would also succeed if only the minimum hold remained, as it does
+      // after a job has finished.
       if (hold) {
         const now = await askLeader(token).catch((error) => { throw Object.assign(error, { unsent: true }); });
-        // Only a release starts no lock delay. At most the whole of it is left.
+        // Every end but a release starts the lock delay. The whole delay is an upper bound for what is left.
         const left = { ...now, delay: now.state !== 'released' && delay };
         if (now.state !== 'current' && !now.min_hold_remaining_ms) throw await endedError('lease', resource, token);
         if (now.state !== 'current') return isOpen() ? offerEndOfHold(resource, left) : alreadyEnded(grant);
@@ -113,7 +116,7 @@ function confirmRevocation(resource, { min_hold_remaining_ms: hold, ...fields },
   });
 }
 
-// offerEndOfHold asks about the minimum hold of a lease that has ended, if any is left.
+// offerEndOfHold asks whether to end the minimum hold of a lease that has ended, if any of the hold is left.
 function offerEndOfHold(resource, { min_hold_remaining_ms: hold, ...fields }, warning) {
   const { what, affected, grant } = describe(resource, fields);
   if (!hold) return alreadyEnded(grant);
@@ -131,7 +134,8 @@ function offerEndOfHold(resource, { min_hold_remaining_ms: hold, ...fields }, wa
   });
 }
 
-// transfer keeps its notice for as long as leads confirms the new leader.
+// transfer opens the dialog that transfers leadership. The notice of success stays for as long as the function leads
+// confirms the new leader.
 export function transfer(leader, followers, leads) {
   $('target').replaceChildren(...followers.map((n) => element('option', n.id)));
   confirmAction({

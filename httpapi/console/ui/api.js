@@ -1,5 +1,5 @@
 // Requests to the node that served the page. Paths are relative, so that a path prefix is kept.
-let key = ''; // never stored elsewhere
+let key = ''; // the API key, which is never stored elsewhere
 
 const maxAge = 3000; // ms
 const unknownAge = '9223372036855';
@@ -8,14 +8,16 @@ export const setKey = (text) => { key = text.replace(/[^!-~]/g, ''); }; // paste
 export const hasKey = () => key !== '';
 export const noResponse = () => { throw new Error('The node is not responding'); };
 
-// isStale reports whether a response comes from a state that may be out of date. A node without a leader cannot tell.
+// isStale reports whether a response comes from a state that may be out of date. A node without a leader cannot tell,
+// so its responses count as stale.
 function isStale({ headers }) {
   const age = headers.get('Highwater-Age-Ms');
   return age !== null && (age > maxAge || !headers.has('Highwater-Leader'));
 }
 
 // request returns a successful response, or throws an error with the status and the problem document. If a node sent
-// that, the error has its code. An error is stale if it describes a stale state, as "unknown token" can.
+// the document, the error also has the problem's code. An error is stale if it describes a stale state, as
+// "unknown token" can.
 export async function request(path, options) {
   const headers = { ...options.headers, 'Highwater-Console': '1' }; // keeps the request out of the charts
   if (key) headers.Authorization = `Bearer ${key}`;
@@ -29,11 +31,12 @@ export async function request(path, options) {
   throw Object.assign(new Error(message), { status, code, problem, stale: status < 500 && isStale(response) });
 }
 
-// exactNumbers keeps each number as it was written, because JavaScript would round a long one.
+// exactNumbers is a reviver for JSON.parse that keeps each number as it was written, because JavaScript would round a
+// long number.
 const exactNumbers = (_, value, { source }) => (typeof value === 'number' ? JSON.rawJSON(source) : value);
 
-// read returns a JSON body, whether the node's state may be out of date, and whether the node even knows its age.
-// A lease's metadata also comes as text.
+// read returns a JSON body, whether the node's state may be out of date, and whether the age of that state is unknown.
+// A lease's metadata also comes as text, in body.metadataText.
 export async function read(path, signal) {
   const response = await request(path, { signal: AbortSignal.any([signal, AbortSignal.timeout(5000)]) });
   const [text, body] = await response.text().then((json) => [json, JSON.parse(json)]).catch(noResponse);
@@ -48,5 +51,5 @@ export async function read(path, signal) {
 export const url = (route, query) => `v1/${route}?${new URLSearchParams(query)}`;
 export const local = { consistency: 'stale' };
 
-// item returns the path of one named thing, or nothing without a name.
+// item returns the path of a single lease, token or other named item, or a falsy value without a name.
 export const item = (route, name, query = local) => name && url(`${route}/${encodeURIComponent(name)}`, query);

@@ -21,7 +21,7 @@ const filters = {
   events: ['prefix'],
 };
 
-// The tabs whose prefix selects resources. Sequences have names of their own.
+// The tabs whose prefix selects resources. Sequences have a separate namespace.
 const resourceTabs = ['leases', 'events'];
 
 function currentTab() {
@@ -34,7 +34,7 @@ function load() {
   const tab = currentTab();
   const { prefix = '', after = '', holder, token, resource, session, frozen, restored, runs } = view();
   const page = { prefix, after, ...((frozen || restored) && { limit: 1000 }) };
-  const name = resource && !hasBadSegment(resource) && resource; // the section lease explains any other
+  const name = resource && !hasBadSegment(resource) && resource; // the lease section explains a bad name
   const loadRuns = readRuns(resource);
   const browsing = tab === 'leases' && !resource && !token;
   const leases = holder ? url('inspect/leases', { ...page, holder }) : url('leases', { ...page, ...local });
@@ -58,7 +58,8 @@ function load() {
   run('events', tab === 'events' && url('events', { prefix }), follow(prefix));
 }
 
-// A hidden page does not poll, which also frees its share of the browser's six connections per host.
+// refresh starts or stops polling. A hidden page does not poll, which also frees its share of the browser's six
+// connections per host.
 const refresh = () => (document.hidden || $('stop-refreshing').checked || $('views').hidden ? stop() : load());
 
 function navigate() {

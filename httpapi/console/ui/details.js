@@ -15,7 +15,8 @@ const resourcesPerSecond = 4;
 
 const restoredNote = 'This lease is from before a restore, so it cannot be renewed. Its holder may still be working. ';
 
-// wholeTime says for how long a resource is taken, if more than its lease or its minimum hold takes it.
+// wholeTime says how long a resource stays unavailable, if there are several causes among its lease, minimum hold and
+// lock delay. Otherwise it returns ''.
 function wholeTime({ state, taken: { remaining_ms: whole, min_hold_ms: hold, lock_delay_ms: delay } }) {
   if (state) {
     return hold && delay ? `Nobody can acquire it for ${duration(whole)}: its minimum hold has ${duration(hold)} left, `
@@ -45,7 +46,8 @@ function explain({ resource, state, token, ended_token, restored, taken }) {
   return [];
 }
 
-// readDetails is readResource, with the latest grant of a named run's record that no longer exists.
+// readDetails is like readResource. For a named run's record that no longer exists, it adds the latest grant as the
+// field last.
 export async function readDetails(resource, signal) {
   const { body, stale } = await readResource(resource, signal);
   if (body.state !== free || !recordOf(body)) return { body, stale };
@@ -72,7 +74,8 @@ export function showLease(lease, section) {
   setParts(note, ...explain(lease));
 }
 
-// readToken also reads what takes each of the token's resources now. Many are refreshed less often.
+// readToken reads a token, and the current state of each of its resources. A token with many resources is refreshed
+// less often.
 export async function readToken(path, signal) {
   const grant = await read(path, signal), { resources = [] } = grant.body;
   const leases = await Promise.all(resources.map((resource) => readResource(resource, signal)));
@@ -95,7 +98,7 @@ export function showToken({ token, resources, restored, ...fields }, section) {
   ]);
 }
 
-// readHistory returns a loader for a resource's grants and runs, and for its description if it is a record.
+// readHistory returns a loader for a resource's grants and runs, and for its description if the resource is a record.
 export const readHistory = (resource, loadRuns) => async (path, signal) => {
   const history = await read(path, signal), recorded = await loadRuns(path, signal);
   const record = resource.includes('/.') && recordOf((await readLease(resource, signal)).body);

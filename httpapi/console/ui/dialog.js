@@ -3,10 +3,11 @@ import { $, element, second, setText, utc } from './render.js';
 
 let shown = new AbortController(); // aborted once the dialog no longer belongs to its action
 
-// An outcome must not stand above a page from before it.
+// announce makes the page refresh, so that an action's outcome does not appear above data from before the action.
 const announce = () => dispatchEvent(new Event('acted'));
 
-// notify adds a notice. It stays until the next dialog or view, or until it no longer holds.
+// notify adds a notice. The notice stays until the next dialog or view, or until the optional function holds returns
+// false.
 export function notify(text, holds) {
   const notice = $('notice').appendChild(element('span', text));
   announce();
@@ -35,8 +36,8 @@ function showWaiting(waiting) {
 }
 
 // confirmAction opens the dialog with at most one input field. act runs on confirmation, with the field's value and a
-// function that reports whether this dialog is still open. subject names the action in a notice of its failure.
-// If act throws an error that is final, the action cannot be confirmed again.
+// function that reports whether this dialog is still open. subject names the action in a notice of its failure. If act
+// throws an error whose field final is true, the action cannot be confirmed again.
 export function confirmAction({ question, consequence, affected = [], warning = '', verb, subject, field, act }) {
   const signal = dismiss(), isOpen = () => !signal.aborted && $('dialog').open;
   for (const [id, text] of Object.entries({ question, consequence, confirm: verb, failure: warning })) {
@@ -47,7 +48,9 @@ export function confirmAction({ question, consequence, affected = [], warning = 
   showWaiting(false);
   $('cancel').onclick = () => $('dialog').close();
   $('confirm').onclick = ({ detail }) => detail < 2; // a double click must not confirm the dialog that follows
-  let uncertain = false; // a refused retry does not settle an earlier attempt
+  // uncertain stays true once an attempt may have been applied, because a refused retry says nothing about that
+  // attempt.
+  let uncertain = false;
   $('action').onsubmit = async (event) => {
     event.preventDefault();
     showWaiting(true);

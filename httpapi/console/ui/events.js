@@ -8,7 +8,7 @@ import { resourceLink, tokenLink } from './view.js';
 const entriesBack = 5000; // how many log entries before the present the list starts
 const maxRows = 200;
 
-// happening words an event. It has no metadata, so only the record of a named run is recognized.
+// happening returns the text for an event. An event has no metadata, so only the record of a named run is recognized.
 const happening = ({ event, resource, reason }) =>
   outcome(event) + (recordOf({ resource }) ? ' (record of a finished run)' : '') + (reason ? `: ${reason}` : '');
 
@@ -47,13 +47,14 @@ export const follow = (prefix) => {
         narrowed = only;
         return 0;
       }
-      // Start again at the oldest retained event. If that is gone too, events arrive fast enough to fill the list.
+      // Start again at the oldest retained event. If that event is gone too, start at the present: events then arrive
+      // fast enough to fill the list.
       last = tooOld ? '' : error.problem.oldest ?? '';
       [recent, tooOld] = [[], true];
       return 0;
     }
     const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-    for (let text = '', whyEmpty; ;) { // a restore ends the stream, so whyEmpty stays true
+    for (let text = '', whyEmpty; ;) { // a restore ends the stream, so whyEmpty cannot become outdated
       const { value, done } = await reader.read().catch(noResponse);
       if (done) throw new Error('The stream has ended');
       hear();

@@ -3,7 +3,8 @@ import { read } from './api.js';
 import { $, anchor, printable, setParts, trim } from './render.js';
 import { at, resourceLink, to, view } from './view.js';
 
-// hintAtSpaces offers the view without spaces at the ends of its search fields. Names may contain such spaces.
+// hintAtSpaces links to the same view without the spaces at the ends of its search fields. The fields are not trimmed
+// automatically, because names may contain such spaces.
 export function hintAtSpaces(names) {
   const fields = view();
   const padded = names.filter((name) => fields[name] && fields[name] !== trim(fields[name]));
@@ -25,7 +26,7 @@ export async function hintAtAccess(tab, signal) {
   }
   if (!readable.length) return setParts($('access'), 'Your API key may read no names. Use one with a read permission.');
   const offer = (name) => {
-    const isListed = name.endsWith('/') || tab === 'sequences'; // one sequence has no page
+    const isListed = name.endsWith('/') || tab === 'sequences'; // a single sequence has no page of its own
     return anchor(isListed ? [name, at({ tab, prefix: name })] : resourceLink(name));
   };
   setParts($('access'), 'Your API key may read only: ', ...readable.flatMap((name) => [', ', offer(name)]).slice(1));

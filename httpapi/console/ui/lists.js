@@ -41,9 +41,9 @@ export const oneSequence = (name, signal) => read(item('sequences', name), signa
     return { body: { sequences: [] }, stale: error.stale };
   });
 
-// list returns a loader for one page of the items in a response's field. id is the field by which they are sorted. It
-// lists only those that keep accepts, if that is given, and those that the API key may read. one reads a name that the
-// API key may read without its prefix.
+// list returns a loader for one page of the items in a response's field. id is the field by which the items are sorted.
+// The loader lists only the items that the API key may read, and that the optional function keep accepts. The optional
+// function one reads a single name, for an API key that may read the name but not its prefix.
 export function list(field, id, { keep, one } = {}) {
   let parts;
   return async (path, signal, section) => {
@@ -60,8 +60,8 @@ export function list(field, id, { keep, one } = {}) {
 // byteOrder returns a text that sorts as the node sorts the name.
 const byteOrder = (name) => String.fromCharCode(...utf8(name));
 
-// search fills a page from each prefix or single name in turn. A request examines a limited number of items, so that may
-// take several. A long search is refreshed less often.
+// search fills a page from each prefix or single name in turn. A request examines a limited number of items, so a page
+// may take several requests. A long search is refreshed less often.
 async function search({ route, fields, field, id, keep, one, section, signal }, parts) {
   const query = new URLSearchParams(fields), progress = section.querySelector('.progress'), items = [];
   let requests = 0, stale = false;

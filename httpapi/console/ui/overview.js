@@ -21,7 +21,8 @@ function health({ node, nodes, warning, leader, failure_tolerance: tolerance, fr
   return [severity, `${plural(tolerance, 'more node')} may fail · ${summary}`];
 }
 
-// readCluster hides the counters of a restarted node, which are those of its last snapshot, or zero.
+// readCluster reads the cluster's state. It hides the counters of a node that has just restarted, because they come
+// from its last snapshot, or are zero.
 export async function readCluster(path, signal) {
   const { body, stale, ageUnknown } = await read(path, signal);
   if (ageUnknown) {
@@ -56,7 +57,7 @@ export function showCluster(response, section) {
     ];
   });
   const followers = nodes.filter((n) => n.role === 'follower' && n.healthy)
-    .sort((a, b) => Boolean(a.paused) - Boolean(b.paused)); // the first is the dialog's default
+    .sort((a, b) => Boolean(a.paused) - Boolean(b.paused)); // the first follower is the dialog's default
   $('transfer').hidden = !leader || !followers.length;
   $('transfer').onclick = () => transfer(leader, followers, leads);
 }

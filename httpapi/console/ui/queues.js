@@ -1,4 +1,4 @@
-// The queue of a resource or pool, and a pool's slots. A pool is not stored, so only the names of its slots reveal one.
+// The queue of a resource or pool, and a pool's slots. A pool is not stored, so only its slots' names reveal it.
 import { item, read } from './api.js';
 import { remark } from './records.js';
 import {
@@ -14,10 +14,12 @@ function poolOf(resource) {
   return slot < maxSlots ? pool : undefined;
 }
 
-// readQueue also counts the waiters of the pool, if the resource could be a slot. They are not in the slot's own queue.
+// readQueue returns a loader for a resource's queue. If the resource could be a slot, the loader also counts the pool's
+// waiters, which are not in the slot's own queue.
 export function readQueue(resource) {
   const pool = poolOf(resource);
-  let forbidden = false; // asked only once, because each refusal adds a line to the audit log
+  // A forbidden request is not repeated, because each refusal adds a line to the audit log.
+  let forbidden = false;
   return async (path, signal) => {
     const own = await read(path, signal);
     if (!pool) return own;

@@ -1,4 +1,5 @@
-// Records, which are leases that nobody holds in order to work. Package internal/once has the same rules.
+// Records, which are leases that store a fact, such as the success of a run, instead of protecting work. Package
+// internal/once has the same rules.
 import { anchor, duration, fullTime, printable } from './render.js';
 import { resourceLink } from './view.js';
 
@@ -9,8 +10,9 @@ const namedRun = {
   removal: 'Without its record, the next host that starts this run repeats the job. No process is started or stopped.',
 };
 
-// recordOf describes a record, and returns nothing for any other lease. The record of a named run is known by its name,
-// and has the field run. Any other has a label, because its writer has described it in the metadata.
+// recordOf describes a record, and returns nothing for any other lease. The record of a named run is recognized by its
+// name, and its description has the field run. Any other record has a label, because its writer has described it in the
+// metadata.
 export function recordOf({ resource, metadata }) {
   if (!metadata) {
     const named = runName.exec(resource)?.groups;
@@ -18,7 +20,7 @@ export function recordOf({ resource, metadata }) {
   }
   const { job, label, purpose, removal } = metadata.record ?? {};
   const isWhole = [job, label, purpose, removal].every((text) => typeof text === 'string' && text);
-  if (!isWhole || !resource.startsWith(`${job}/.`)) return undefined; // the field is an application's own
+  if (!isWhole || !resource.startsWith(`${job}/.`)) return undefined; // metadata.record belongs to an application
   return { job, label: printable(label), purpose: printable(purpose), removal: printable(removal) };
 }
 
@@ -42,7 +44,8 @@ export function statement({ job, run, label }, lease) {
 export const lifetime = ({ purpose }, { remaining_ms, restored }) => `It is forgotten in ${duration(remaining_ms)}`
   + `${restored ? ', and cannot be prolonged, because it is from before a restore' : ''}. ${purpose}`;
 
-// absence returns the parts of the sentences about a named run without a record. last is its latest grant, if any.
+// absence returns the parts of the sentences about a named run without a record. last is the record's latest grant, if
+// any.
 export function absence({ job, run }, last) {
   const cause = last?.state === 'restored'
     ? `, because a restore ended the record that was left by ${origin(last)}. The next host that starts this run repeats the job.`

@@ -21,20 +21,21 @@ export function duration(ms) {
   return min < 120 ? `${min} min ${s % 60} s` : `${Math.floor(min / 60)} h ${min % 60} min`;
 }
 
-// outcome words the state of a token, or the type of an event.
+// outcome returns the text for the state of a token, or for the type of an event.
 export const outcome = (name) => ({ restored: 'ended by a restore', session_ended: 'ended with its session' })[name] ?? name;
 
-// ending words the state of a grant, with who revoked it and why.
+// ending returns the text for the state of a grant, with who revoked the grant and why.
 export const ending = ({ state, restored, revoked_by, note }) =>
   outcome(state) + (restored ? ', restored' : '') + (revoked_by ? ` by ${revoked_by}` : '') + (note ? `: ${note}` : '');
 
-// heldFor returns the length of a grant in ms, until now if it is current. A restore can leave its end unknown.
+// heldFor returns the length of a grant in ms, until now if the grant is current. A restore can leave the end unknown,
+// and the result is then undefined.
 export function heldFor({ state, granted_at, ended_at }, now) {
   const end = state === 'current' ? now : ended_at;
   return end && Math.max(0, Date.parse(end) - Date.parse(granted_at)); // the nodes' clocks can differ
 }
 
-// vacancy words why a resource has no lease.
+// vacancy returns the text that says why a resource has no lease.
 export const vacancy = (reason) => ({ 'min-hold': 'in its minimum hold', lock_delay: 'in its lock delay' })[reason] ?? 'not held';
 
 const outerSpace = /^[\s\u200b\u2060]+|[\s\u200b\u2060]+$/g;
@@ -46,7 +47,8 @@ export const trim = (text) => text.replace(outerSpace, '');
 export const printable = (text) => String(text).replace(outerSpace, (spaces) => [...spaces].map(reveal).join(''))
   .replace(/[\p{Cc}\p{Bidi_Control}]/gu, reveal);
 
-// setText leaves unchanged text alone, which keeps selections and does not repeat it to screen readers.
+// setText sets a node's text. It leaves unchanged text alone, which keeps selections and does not repeat the text to
+// screen readers.
 export function setText(node, text) {
   const shown = printable(text ?? '');
   if (node.textContent !== shown) node.textContent = shown;
@@ -57,7 +59,8 @@ export const element = (tag, text = '', properties = {}) =>
 
 export const anchor = ([text, href]) => element('a', text, { href });
 
-// A shell must get the characters that are invisible, or that copying can change, and not what printable shows for them.
+// invisible matches the characters that cannot be seen, or that copying can change. spell writes them as printf
+// escapes, because a shell must get the characters themselves, and not what printable shows for them.
 const invisible = /[[\p{Cf}\p{Z}]--[ ]]+/gv;
 const spell = (text) => `'"$(printf '${utf8(text).map((byte) => `\\${byte.toString(8)}`).join('')}')"'`;
 
@@ -89,7 +92,7 @@ export function fill(table, items, id, cells) {
       const [text, url] = [cell].flat();
       let target = row.cells[j] ?? row.appendChild(element(j ? 'td' : 'th'));
       if (table.tHead) target.dataset.label = table.tHead.rows[0].cells[j].textContent; // for narrow screens
-      target.classList.toggle('long', /\S{20}/.test(text)); // only such words are broken to make a table fit
+      target.classList.toggle('long', /\S{20}/.test(text)); // only long words are broken to make a table fit
       if (url) {
         if (!target.querySelector('a')) target.replaceChildren(element('a'));
         target = Object.assign(target.firstChild, { href: url });

@@ -1,19 +1,21 @@
-// What takes a resource: its lease, or what an ended one has left.
+// Reads what keeps a resource unavailable: its lease, or the minimum hold or lock delay of a lease that has ended.
 import { item, read } from './api.js';
 import { vacancy } from './render.js';
 
-// A browser or a proxy would tidy up a path with such a segment, and so ask about another resource.
+// hasBadSegment reports whether a name has a segment that is empty, "." or "..". A browser or a proxy would normalize
+// such a path, and so ask about another resource.
 export const hasBadSegment = (name) => name.split('/').some((segment) => ['', '.', '..'].includes(segment));
 
-// readLease treats a resource without a lease as a result, so that its last holder does not stay on the page.
+// readLease reads a resource's lease. A resource without a lease is a result and not an error, so that the last holder
+// does not stay on the page.
 export const readLease = (resource, signal) => read(item('leases', resource), signal).catch((error) => {
   if (error.code !== 'not-held') throw error;
   const { reason, remaining_ms, current_token } = error.problem;
   return { body: { resource, state: vacancy(reason), remaining_ms, ended_token: current_token }, stale: error.stale };
 });
 
-// readResource adds the field taken, which describes all that keeps the resource from its next holder. It is empty if
-// nothing does, or if the resource has just changed hands.
+// readResource is like readLease, but adds the field taken, which describes all that keeps the resource from its next
+// holder. The field is empty if the resource is free, or has just changed hands.
 export async function readResource(resource, signal) {
   if (hasBadSegment(resource)) throw new Error('A name must not have an empty segment, or the segment “.” or “..”');
   const { body, stale } = await readLease(resource, signal), token = body.token ?? body.ended_token;

@@ -10,7 +10,8 @@ const latestRuns = 5;
 // readRuns returns a loader for a job's runs, newest first. It also counts the job's other records.
 export function readRuns(job) {
   const prefix = `${job}/.done/`;
-  let forbidden = false; // not asked again, because each refusal adds a line to the audit log
+  // A forbidden request is not repeated, because each refusal adds a line to the audit log.
+  let forbidden = false;
   return async (_, signal) => {
     const leases = [];
     let requests = 0, stale = false;
@@ -31,7 +32,7 @@ export function readRuns(job) {
   };
 }
 
-// showRuns returns a function that shows a job's latest runs, or with all, as many as a table takes.
+// showRuns returns a function that shows a job's latest runs, or up to maxRows runs if all is true.
 export const showRuns = (job, all) => ({ runs, others, prefix, forbidden }, section) => {
   const shown = runs.slice(0, all ? maxRows : latestRuns), older = runs.length - shown.length;
   setText(section.querySelector('h2'), runs.length ? plural(runs.length, 'recorded run') : '');
@@ -52,8 +53,8 @@ export const showRuns = (job, all) => ({ runs, others, prefix, forbidden }, sect
   }
 };
 
-// creditRuns gives each grant the name of the run that succeeded under it, if any. That is the host's last grant before
-// its record. Both lists are newest first.
+// creditRuns gives each grant the name of the run that succeeded under it, if any. A run belongs to its host's last
+// grant before the run's record. Both lists are newest first.
 export function creditRuns(grants, runs) {
   for (const { run, token, holder } of runs) {
     const grant = grants.find((g) => g.token < token && g.holder === holder);

@@ -9,7 +9,7 @@ export const staleWarning = 'This may be stale: no leader has confirmed the node
 export const stop = () => running.forEach(({ control }) => control.abort());
 export const clear = () => running.forEach((_, id) => run(id, ''));
 
-// report shows a problem in a section, and dims its data if that is stale.
+// report shows a problem in a section, and greys the section's data if the data is stale.
 export function report(section, problem, stale = false) {
   setText(section.querySelector('.problem'), problem);
   section.classList.toggle('stale', stale);
@@ -56,9 +56,9 @@ async function repeat(section, path, update, signal) {
   }
 }
 
-// readableParts handles the error of a request for all names under a prefix. If that was forbidden, it returns the
-// longer prefixes that the API key may read, and with names also the single names, in order and without overlap. If
-// there are none, it throws the error.
+// readableParts handles the error of a request for all names under a prefix. If the request was forbidden, it returns
+// the longer prefixes that the API key may read, in order and without overlap. If names is true, it also returns the
+// readable single names. If nothing is readable, it throws the error.
 export async function readableParts(error, { prefix, names }, section, signal) {
   if (error.status !== 403) throw error;
   const { may_read = [] } = await read('v1/inspect/overview', signal).then(({ body }) => body, () => ({}));
