@@ -6,10 +6,11 @@ import (
 	"strings"
 )
 
-// Description says what a record stands for. A record is a lease that nobody holds in order to work.
+// Description says what a record stands for. A record is a lease that stores a fact, such as the success of a run,
+// instead of protecting work.
 //
-// The record of a named run has Job and Run. Any other has all fields but Run, which its writer has put in the field
-// "record" of its metadata. Those texts are untrusted.
+// The record of a named run has Job and Run. Any other record has all fields but Run, and its writer has put them in
+// the field "record" of the lease's metadata. The texts from the metadata are untrusted.
 type Description struct {
 	Job     string `json:"job"` // the job's resource
 	Run     string `json:"-"`
@@ -37,7 +38,7 @@ func Describe(resource string, metadata []byte) (Description, bool) {
 	}
 	err := json.Unmarshal(metadata, &fields)
 	d := fields.Record
-	// An application's own metadata may have a field of that name.
+	// An application's own metadata may also have a field named "record".
 	if err != nil || d.Label == "" || d.Purpose == "" || d.Removal == "" || !strings.HasPrefix(resource, d.Job+"/.") {
 		return Description{}, false
 	}
