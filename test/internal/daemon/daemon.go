@@ -1,4 +1,5 @@
-// Package daemon runs database servers for tests. A server exits with the test process, even if that is killed.
+// Package daemon runs database servers for tests. A server exits with the test process, even if the test process is
+// killed.
 package daemon
 
 import (
@@ -13,14 +14,15 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-// Process is a server below a shell, which signals it when a pipe from this process closes.
+// Process is a running server. Its parent is a shell, which signals the server when a pipe from the test process
+// closes.
 type Process struct {
 	pipe io.Closer
 	done chan struct{}
 }
 
 // Start runs a server, with its output in the file "log", and waits until ping succeeds. signal is the name of the
-// signal that stops it. If it started but is not ready, Start returns both the process and an error.
+// signal that stops the server. If the server started but is not ready, Start returns both the process and an error.
 func (h Home) Start(signal string, ping func(context.Context) error, command ...string) (*Process, error) {
 	script := `"$@" >>log 2>&1 & pid=$!
 		(cat; kill -` + signal + ` $pid) <&3 & killer=$!
@@ -59,7 +61,8 @@ func (p *Process) Stop() {
 	}
 }
 
-// Kill sends SIGKILL to the process named in the first line of pidFile, unless the server has exited, and waits.
+// Kill sends SIGKILL to the process named in the first line of pidFile, unless the server has exited. It waits for the
+// server to exit.
 func (p *Process) Kill(pidFile string) error {
 	if p == nil {
 		return nil

@@ -21,7 +21,7 @@ type Home struct {
 // NewHome creates a directory for a server that refuses to run as root. If this process is root, the server runs as
 // the named user, or as nobody.
 func NewHome(name string) (h Home, err error) {
-	// Not the test's own directory: a socket's path has at most 107 bytes.
+	// The test's own directory could be too long, because a socket's path has at most 107 bytes.
 	if h.Dir, err = os.MkdirTemp("", "hw"+name); err != nil || os.Geteuid() != 0 {
 		return h, err
 	}
@@ -53,7 +53,9 @@ func (h Home) Remove() { os.RemoveAll(h.Dir) }
 func (h Home) Command(program string, args ...string) *exec.Cmd {
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.SysProcAttr = h.Dir, h.attr
-	cmd.Env = append(os.Environ(), "TMPDIR="+h.Dir) // a MariaDB server that starts removes the temporary tables that it finds
+	// Each server needs its own TMPDIR, because MariaDB removes the temporary tables that it finds there when it
+	// starts.
+	cmd.Env = append(os.Environ(), "TMPDIR="+h.Dir)
 	return cmd
 }
 

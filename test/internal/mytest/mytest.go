@@ -46,7 +46,7 @@ type Server struct {
 	options []string
 
 	once sync.Once
-	err  error // from create
+	err  error // the result of create
 
 	process *daemon.Process
 	next    atomic.Int64
@@ -100,7 +100,7 @@ func (s *Server) Close() {
 	s.home.Remove()
 }
 
-// need starts the server. It skips the test under -short, or if none is installed.
+// need starts the server on first use. It skips the test under -short, or if no server is installed.
 func (s *Server) need(t testing.TB) {
 	t.Helper()
 	testkit.Requires(t, cmp.Or(locate(s.server), s.server), s.client, s.dump)
@@ -117,7 +117,7 @@ func (s *Server) create() (err error) {
 	if err := s.home.Initialize(locate(s.server), "--datadir", install...); err != nil {
 		return err
 	}
-	os.Remove(filepath.Join(s.home.Data(), "auto.cnf")) // MySQL's identity: each copy makes its own
+	os.Remove(filepath.Join(s.home.Data(), "auto.cnf")) // MySQL's identity, which each copy must generate for itself
 	return s.start()
 }
 
@@ -185,8 +185,7 @@ func (s *Server) MariaDB() bool { return s.client == mariaDB.client }
 // Client returns the server's command-line client.
 func (s *Server) Client() string { return s.client }
 
-// Run runs the server's own client as root, with text as its input, and returns what it
-// printed.
+// Run runs the server's command-line client as root, with input on its stdin, and returns what the client printed.
 func (s *Server) Run(t testing.TB, input string, args ...string) string {
 	t.Helper()
 	s.need(t)
@@ -204,7 +203,8 @@ func (s *Server) Try(input string, args ...string) (string, error) {
 func (s *Server) Dump(t testing.TB, args ...string) string {
 	t.Helper()
 	s.need(t)
-	if !s.MariaDB() { // or it could be restored only on a server that never had one of its transactions
+	// With GTIDs, the dump could be restored only on a server that never had any of its transactions.
+	if !s.MariaDB() {
 		args = append([]string{"--set-gtid-purged=OFF"}, args...)
 	}
 	out, err := s.try(s.dump, "", args)
@@ -237,8 +237,7 @@ func (s *Server) Config(t testing.TB, account, database string) *mysql.Config {
 	return s.config(account, database)
 }
 
-// Open returns a handle that runs several statements at once where they have no
-// parameters.
+// Open returns a database handle on which a query without parameters may have several statements.
 func (s *Server) Open(t testing.TB, account, database string) *sql.DB {
 	t.Helper()
 	c := s.Config(t, account, database)
@@ -250,7 +249,7 @@ func (s *Server) Open(t testing.TB, account, database string) *sql.DB {
 	return db
 }
 
-// Database creates a database for one test, and returns its name. It is removed with the server.
+// Database creates a database for one test, and returns its name. The database is removed with the server.
 func (s *Server) Database(t testing.TB) string {
 	t.Helper()
 	name := fmt.Sprintf("test_%d", s.next.Add(1))

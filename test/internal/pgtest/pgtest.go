@@ -27,11 +27,11 @@ type Server struct {
 	bin    string
 	home   daemon.Home
 	port   int  // names the Unix socket
-	tcp    bool // also listen on that port of 127.0.0.1
+	tcp    bool // whether the server also listens on 127.0.0.1:port
 	config []string
 
 	once sync.Once
-	err  error // from create
+	err  error // the result of create and start
 
 	process *daemon.Process
 	next    atomic.Int64
@@ -64,7 +64,7 @@ func (s *Server) Close() {
 	s.home.Remove()
 }
 
-// need starts the server. It skips the test under -short, or if none is installed.
+// need starts the server on first use. It skips the test under -short, or if no server is installed.
 func (s *Server) need(t testing.TB) {
 	t.Helper()
 	testkit.Requires(t, s.program("initdb"))
@@ -115,7 +115,7 @@ func (s *Server) Run(t testing.TB, name string, args ...string) string {
 	return s.client(t, nil, name, args...)
 }
 
-// Feed runs a program, or sh, with a file as its standard input.
+// Feed runs one of PostgreSQL's programs, or sh, with a file as its standard input, and returns what it printed.
 func (s *Server) Feed(t testing.TB, file string, command ...string) string {
 	t.Helper()
 	in, err := os.Open(file)
@@ -195,7 +195,8 @@ func (s *Server) Crash(t testing.TB) {
 	t.Helper()
 	s.need(t)
 	testkit.Must(t, s.process.Kill(filepath.Join(s.home.Data(), "postmaster.pid")))
-	// Its children notice and exit. A new server refuses to start until the last one has released the shared memory.
+	// The killed server's children notice and exit. A new server refuses to start until the last child has released the
+	// shared memory.
 	testkit.Eventually(t, "PostgreSQL to start again", func() error {
 		err := s.start()
 		if err != nil {
@@ -225,8 +226,8 @@ func (s *Server) Standby(t testing.TB, config ...string) *Server {
 	return standby
 }
 
-// Promote makes a standby a primary. A query that called pg_promote could be cancelled by what the standby still has to
-// replay from other tests.
+// Promote makes a standby a primary. It uses pg_ctl, because a query that called pg_promote could be cancelled by what
+// the standby still has to replay from other tests.
 func (s *Server) Promote(t testing.TB) {
 	t.Helper()
 	testkit.Must(t, s.home.Run(s.program("pg_ctl"), "promote", "-D", s.home.Data(), "--wait", "--timeout", "300"))
@@ -248,7 +249,8 @@ func (s *Server) Database(t testing.TB, template string) string {
 	admin := s.Connect(t, "postgres", "postgres")
 	defer admin.Close(context.Background())
 	create := "create database " + name + " template " + template
-	if admin.PgConn().ParameterStatus("server_version") >= "15" { // whose default writes every page to the WAL too
+	// From version 15, the default strategy also writes every page to the WAL.
+	if admin.PgConn().ParameterStatus("server_version") >= "15" {
 		create += " strategy file_copy"
 	}
 	s.exec(t, admin, create)

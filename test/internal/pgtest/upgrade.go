@@ -15,8 +15,8 @@ func (s *Server) Another(t testing.TB) *Server {
 	return other
 }
 
-// Upgrade moves the server's data with pg_upgrade to a new server of the same version, which it returns. That rebuilds
-// the catalogs as an upgrade to the next version does.
+// Upgrade moves the server's data with pg_upgrade to a new server of the same version, and returns the new server.
+// pg_upgrade rebuilds the catalogs as it does in an upgrade to the next version.
 func (s *Server) Upgrade(t testing.TB) *Server {
 	t.Helper()
 	next := s.Another(t)

@@ -33,8 +33,8 @@ type Server struct {
 	process *daemon.Process
 }
 
-// lastPort is the last port that was tried. A cluster node also listens busOffset above its port. Both are below the
-// system's ephemeral ports.
+// lastPort is the last port that was tried. A Redis Cluster node also listens on its port plus busOffset. Both ports
+// are below the system's ephemeral ports.
 var lastPort atomic.Int64
 
 const busOffset = 10_000
@@ -52,7 +52,7 @@ func Start(t testing.TB, args ...string) *Server {
 	testkit.Requires(t, program)
 	s := &Server{program: program, dir: t.TempDir(), args: args}
 	testkit.Must(t, os.WriteFile(s.configFile(), nil, 0o600))
-	// A server ignores SIGTERM while it writes its first append-only file.
+	// Use SIGKILL, because a server ignores SIGTERM while it writes its first append-only file.
 	t.Cleanup(func() { s.Kill(t) })
 	for range 1000 {
 		s.port = int(lastPort.Add(1))
@@ -65,7 +65,8 @@ func Start(t testing.TB, args ...string) *Server {
 	return nil
 }
 
-// configFile is empty at first. CONFIG REWRITE and a Sentinel require one.
+// configFile returns the path of the configuration file, which is empty at first. CONFIG REWRITE and a Sentinel require
+// such a file.
 func (s *Server) configFile() string { return filepath.Join(s.dir, "redis.conf") }
 
 func free(port int) bool {

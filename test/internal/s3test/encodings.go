@@ -51,7 +51,7 @@ var Encodings = map[string]func(k Key, r *http.Request, data []byte) *http.Reque
 		body, _ := io.ReadAll(r.Body)
 		body = bytes.Replace(body, []byte("==\n\r\nx-amz-"), []byte("==\r\nx-amz-"), 1) // Versity refuses minio-go's extra newline
 		r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
-		r.Trailer = nil // it is in the body
+		r.Trailer = nil // the trailer is in the body
 		return r
 	},
 	"unsigned chunks and trailer": unsignedChunks,
@@ -65,6 +65,6 @@ var Encodings = map[string]func(k Key, r *http.Request, data []byte) *http.Reque
 func unsignedChunks(k Key, r *http.Request, data []byte) *http.Request {
 	r.Header.Set("X-Amz-Content-Sha256", "STREAMING-UNSIGNED-PAYLOAD-TRAILER")
 	r = signer.SignV4Trailer(*r, k.ID, k.Secret, "", region, checksum(data))
-	r.Trailer = nil // it is in the body
+	r.Trailer = nil // the trailer is in the body
 	return r
 }

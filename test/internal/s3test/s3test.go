@@ -1,5 +1,5 @@
-// Package s3test runs an S3 server for tests: Versity Gateway, on a temporary directory and a loopback port. It exits
-// with the test process.
+// Package s3test runs an S3 server for tests: Versity Gateway, on a temporary directory and a loopback port. The server
+// exits with the test process.
 package s3test
 
 import (
@@ -26,7 +26,7 @@ const (
 
 // Server is one server.
 type Server struct {
-	// Endpoint is its host and port.
+	// Endpoint is the server's host and port.
 	Endpoint string
 
 	t            testing.TB
@@ -46,7 +46,7 @@ func Start(t testing.TB, args ...string) *Server {
 	return s
 }
 
-// find also searches the directories of go install.
+// find returns the program versitygw from PATH, or else its path in the directory that go install writes to.
 func find() string {
 	const program = "versitygw"
 	if _, err := exec.LookPath(program); err == nil {
@@ -85,7 +85,7 @@ func (s *Server) Restart(context.Context) error {
 // Client returns a client of the server.
 func (s *Server) Client(t testing.TB) *minio.Client { return s.ClientThrough(t, nil) }
 
-// ClientThrough returns a client that uses a transport, or the default one if that is nil.
+// ClientThrough returns a client that uses transport, or the default transport if transport is nil.
 func (s *Server) ClientThrough(t testing.TB, transport http.RoundTripper) *minio.Client {
 	t.Helper()
 	c, err := minio.New(s.Endpoint, &minio.Options{
