@@ -13,7 +13,7 @@ const (
 	exitUsage   = 2
 )
 
-// command runs a fence command on the database, and returns its output. It must succeed.
+// command runs a fence command on the database, and returns its output. The command must succeed.
 func (g *guard) command(args ...string) string {
 	g.t.Helper()
 	return guardtest.Fence(g.t, testbin.Current(g.t), nil, append(args, g.Target)...)
@@ -22,11 +22,11 @@ func (g *guard) command(args ...string) string {
 // attempt runs a fence command of a binary, and returns its output and exit code.
 func (g *guard) attempt(binary string, args ...string) (string, int) {
 	cmd := exec.CommandContext(g.t.Context(), binary, append(append([]string{"fence"}, args...), g.Target)...)
-	out, _ := cmd.CombinedOutput() // the exit code is -1 if it did not start
+	out, _ := cmd.CombinedOutput() // the exit code is -1 if the command did not start
 	return string(out), cmd.ProcessState.ExitCode()
 }
 
-// commandFails expects an exit code, and output that matches a pattern.
+// commandFails runs a fence command, and checks its exit code and that its output matches a pattern.
 func (g *guard) commandFails(code int, pattern string, args ...string) {
 	g.t.Helper()
 	out, got := g.attempt(testbin.Current(g.t), args...)
@@ -36,7 +36,7 @@ func (g *guard) commandFails(code int, pattern string, args ...string) {
 	guardtest.WantText(g.t, out, pattern)
 }
 
-// cooperativeFlags install a cooperative guard for the writer.
+// cooperativeFlags returns the arguments that install a cooperative guard for the writer.
 func (g *guard) cooperativeFlags() []string {
 	if g.Embedded {
 		return []string{"install", "--cooperative"}

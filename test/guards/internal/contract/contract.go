@@ -13,8 +13,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Database is one database of a dialect. A fragment of SQL in it ends with a semicolon and a space, unless it ends a
-// script.
+// Database is one database of a dialect. Each fragment of SQL in its fields ends with a semicolon and a space, unless
+// the fragment ends a script.
 type Database struct {
 	// Admin can change the schema and the guard. Writer can only write to the tables, including those created later.
 	Admin, Writer *sql.DB
@@ -26,12 +26,14 @@ type Database struct {
 	Embedded bool
 	// FollowsRenames is set for PostgreSQL, whose guard knows a table by its OID, and not by the names of its triggers.
 	FollowsRenames bool
-	// About is what the conformance check must report. Server is a prefix, and Access a subset.
+	// About is what the conformance check must report. About.Server is a prefix of the reported server, and
+	// About.Access a subset of the reported access.
 	About conform.About
 	// Paths is the lowest number of write paths that the conformance check must have.
 	Paths int
 
-	// These call the functions of the dialect's package. Install and Status return its Inspection and its State.
+	// The following fields call the functions of the dialect's package. Install and Status return the package's
+	// Inspection and State.
 	Install   func(fence.TableOptions) (any, error)
 	Status    func() (any, error)
 	Plan      func(fence.TableOptions) (string, error)
@@ -43,14 +45,14 @@ type Database struct {
 	Probe func(n int) conform.Target
 	// InTx calls the dialect's Go helper as the writer.
 	InTx func(context.Context, *sql.TxOptions, func(*sql.Tx) error) error
-	// Sealer is that helper's guard.
+	// Sealer is the guard that the Go helper uses.
 	Sealer fence.Sealer
-	// ErrNotInstalled is the package's error of that name.
+	// ErrNotInstalled is the error of that name in the dialect's package.
 	ErrNotInstalled error
 
 	// Client runs a script in the database's command-line client, as the administrator.
 	Client func(script string) error
-	// Pipe is Client with the default options, and ignores errors.
+	// Pipe is like Client, but uses the client's default options, and ignores errors.
 	Pipe func(script string)
 	// Page is the guard's page of the manual.
 	Page string
@@ -63,31 +65,34 @@ type Database struct {
 
 	// Isolation lists the isolation levels, the default first.
 	Isolation []Isolation
-	// Claim is a format that presents a token. It takes the resource, the token and the holder as SQL expressions.
+	// Claim is a format string for the SQL that presents a token. It takes the resource, the token and the holder as
+	// SQL expressions.
 	Claim string
 	// Commit ends a transaction that has claims.
 	Commit string
-	// Maintenance is a format that runs some SQL in a maintenance transaction of the writer.
+	// Maintenance is a format string that wraps some SQL in a maintenance transaction of the writer.
 	Maintenance string
 	// Backslashes is set if a backslash in a string literal must be doubled.
 	Backslashes bool
 	// Schema is the prefix of the names of the guard's tables.
 	Schema string
-	// Objects counts the objects of a guard, and ProbeObjects those of a conformance check.
+	// Objects is a query that counts the objects of a guard. ProbeObjects counts the objects of a conformance check.
 	Objects, ProbeObjects string
-	// TraceObjects counts the objects of a trace, and TraceLog names its table.
+	// TraceObjects is a query that counts the objects of a trace. TraceLog is the name of the trace's table.
 	TraceObjects, TraceLog string
-	// PruneHasWaited counts the prunes that have waited for a lock for longer than they would by default.
+	// PruneHasWaited is a query that counts the prunes that have waited for a lock for longer than they would by
+	// default.
 	PruneHasWaited string
 	// LoseMarks are scripts that drop the marks, as a careless migration would.
 	LoseMarks []string
-	// LoseUpdateTrigger is a format that removes the check of updates from the table that it takes.
+	// LoseUpdateTrigger is a format string for the SQL that removes a table's check of updates. It takes the table's
+	// name.
 	LoseUpdateTrigger string
 	// CountsPerUpdate is how much report mode counts for an UPDATE of one row.
 	CountsPerUpdate int64
 	Shop            Shop
-	// Effects are the dialect's own ways to write the table jobs (id, state, note), which has the row 1, and the
-	// operations that make each need a token.
+	// Effects maps the dialect's own ways to write to the table jobs (id, state, note), which has the row 1, to the
+	// guarded operations under which each write needs a token.
 	Effects map[string][]string
 	// SilentCascades is set if the actions of foreign keys fire no triggers.
 	SilentCascades bool

@@ -15,7 +15,8 @@ import (
 
 const notChecked = "a write without a token is not checked"
 
-// The scenarios share a server. Each begins with a new cooperative guard, which is dropped afterwards.
+// cooperativeGuardChecksOnlyTokens runs scenarios that share a server. Each scenario begins with a new cooperative
+// guard, which is dropped afterwards.
 func cooperativeGuardChecksOnlyTokens(g *guard) {
 	testkit.SkipIfShort(g.t, "runs the command line")
 	g.createTables()
@@ -58,7 +59,8 @@ func cooperativeGuardChecksOnlyTokens(g *guard) {
 	g.each(testkit.Cases(g.t, all, "guarded tables come and go", "a trace counts committed writes", "the manual's script is safe"))
 }
 
-// wantCooperative checks the status, and that the writer's tokens are compared.
+// wantCooperative checks that the status shows a cooperative guard at the given level, and that the writer's stale
+// token is rejected.
 func (g *guard) wantCooperative(level fence.Level) {
 	g.t.Helper()
 	if s := g.status(); !s.Cooperative || s.Level != level {
@@ -140,7 +142,7 @@ func uninstallingCooperative(g *guard) {
 
 	a := g.invoice()
 	g.ok(g.tx(a.claim(42)))
-	if g.Embedded { // as a tool does that empties all of the application's tables
+	if g.Embedded { // imitate a tool that empties all of the application's tables
 		g.admin("DELETE FROM fence_protected")
 	}
 	g.commandFails(exitUsage, "still used by the cooperative guard", "uninstall", "--drop-marks")
@@ -230,7 +232,7 @@ func verifyOfABrokenCooperative(g *guard) {
 	g.must("Close", p.Close())
 }
 
-// A release may refuse a command, or carry it out.
+// A released binary may refuse a command or carry it out, but must not weaken the cooperative guard.
 func releasesKeepCooperative(g *guard) {
 	for _, commit := range testbin.Supported {
 		released := testbin.ReleasedAt(g.t, commit)

@@ -12,8 +12,8 @@ import (
 	"github.com/highwater/highwater/test/guards/internal/guardtest"
 )
 
-// CostWithoutToken measures what each installation adds to the inserts of a writer that has no lease. open returns an
-// empty database; the baseline is another one without a guard.
+// CostWithoutToken measures what each kind of installation adds to the inserts of a writer that has no lease. open
+// returns an empty database; the baseline is a second database without a guard.
 func CostWithoutToken(b *testing.B, open func(testing.TB) Database) {
 	for _, c := range []struct {
 		name    string
@@ -54,7 +54,7 @@ func CostOfFencing(b *testing.B, d Database) {
 			"INSERT INTO %[1]s VALUES ('job', 42)", table))
 		testkit.Must(b, err)
 	}
-	// The command has the default options, unlike d.Install.
+	// Install through the command line, which has the default options, unlike d.Install.
 	install := func(args ...string) { guardtest.Fence(b, testbin.Current(b), nil, append(args, d.Target)...) }
 	const update = "UPDATE unguarded SET n = n + 1 WHERE id = 'job'"
 	compare := func(name string, fenced func() error) {

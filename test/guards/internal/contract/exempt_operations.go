@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/test/guards/internal/guardtest"
 )
 
-// jobs is a table that is all under one lease.
+// jobs returns the options that guard the table jobs, all of whose rows are under one lease.
 func jobs(operations string, columns ...string) fence.TableOptions {
 	return fence.TableOptions{
 		Table: "jobs", Resource: "'invoices/jobs'", Operations: strings.Split(operations, ","), Columns: columns,
@@ -33,7 +33,7 @@ func onlyListedOperationsNeedAToken(g *guard) {
 	}, "each list replaces the last", "the command line checks the list"))
 }
 
-// wantNeeds checks whether a write needs a token, and that it succeeds with one. It rolls the write back.
+// wantNeeds checks whether a write needs a token, and that the write succeeds with a token. It rolls the write back.
 func (g *guard) wantNeeds(write string, needs bool) {
 	g.t.Helper()
 	begin, rest := g.Isolation[0].Begin, write+"; ROLLBACK"
@@ -101,7 +101,8 @@ func operationsFlag(g *guard) {
 	g.wantCounted(1)
 }
 
-// A database whose cascades fire no triggers must refuse the installation instead.
+// A cascade needs a token like any other write. If a database's cascades fire no triggers, the installation must be
+// refused instead.
 func cascadesNeedAToken(g *guard) {
 	g.admin("CREATE TABLE parents (id INT PRIMARY KEY); INSERT INTO parents VALUES (1)")
 	for _, c := range []struct{ action, write, effect string }{
@@ -147,7 +148,7 @@ func operationsPassTheConformanceCheck(g *guard) {
 	g.want(g.ProbeObjects, 0)
 }
 
-// A release may refuse a command, or carry it out.
+// A released binary may refuse a command or carry it out, but the listed operations must still need a token.
 func releasesKeepOperations(g *guard) {
 	for _, commit := range testbin.Supported {
 		released, o := testbin.ReleasedAt(g.t, commit), jobs("update,delete")

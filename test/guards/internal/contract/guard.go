@@ -59,13 +59,13 @@ func (g *guard) createInvoices() {
 	g.install(items)
 }
 
-// invoice is a resource, and writes the SQL that concerns it.
+// invoice is a resource. Its methods return the SQL that concerns the resource.
 type invoice struct {
 	g  *guard
 	id string
 }
 
-// invoice returns one that has a row with the amount 0, no items and no mark.
+// invoice returns an unused invoice, which has a row with the amount 0, no items and no mark.
 func (g *guard) invoice() invoice {
 	*g.used++
 	return invoice{g, fmt.Sprint(*g.used)}
@@ -73,7 +73,7 @@ func (g *guard) invoice() invoice {
 
 func (i invoice) resource() string { return "invoices/" + i.id }
 
-// claim presents a token, for a holder who is named after it.
+// claim returns the SQL that presents a token, for a holder that is named after the token.
 func (i invoice) claim(token int64) string { return i.claimAs(token, fmt.Sprint("h", token)) }
 
 func (i invoice) claimAs(token int64, holder string) string {
@@ -90,7 +90,7 @@ func (i invoice) amount() string { return "SELECT amount FROM invoices WHERE id 
 
 func (i invoice) items() string { return "SELECT COUNT(*) FROM items WHERE invoice = '" + i.id + "'" }
 
-// mark selects the token and the holder.
+// mark returns a query for the token and the holder of the invoice's mark.
 func (i invoice) mark() string {
 	return "SELECT token, holder FROM " + i.g.Schema + "high_water WHERE resource = " + i.g.quote(i.resource())
 }
@@ -135,11 +135,12 @@ func (g *guard) must(script string, err error) {
 	}
 }
 
-// admin runs a script as the administrator, and ok as the writer. It must succeed.
+// admin runs a script as the administrator, and ok runs a script as the writer. The script must succeed.
 func (g *guard) admin(script string) { g.t.Helper(); g.must(script, g.try(g.Admin, script)) }
 func (g *guard) ok(script string)    { g.t.Helper(); g.must(script, g.try(g.Writer, script)) }
 
-// refusal is an error of the guard. Its message contains words, and on a server ends with values.
+// refusal is an expected error of the guard. The message contains code and words. Except on SQLite, it also ends with
+// values.
 type refusal struct{ code, words, values string }
 
 var (
@@ -171,7 +172,7 @@ func (g *guard) wantRefusal(script string, err error, want refusal) {
 	}
 }
 
-// fails runs a script as the writer. It must be refused, and change no invoice or mark.
+// fails runs a script as the writer. The script must be refused, and must change no invoice or mark.
 func (g *guard) fails(script string, want refusal) { g.t.Helper(); g.failsAs(g.Writer, script, want) }
 
 func (g *guard) failsAs(db *sql.DB, script string, want refusal) {
@@ -271,7 +272,7 @@ func (g *guard) wantBroken(s state, subject, text string) {
 	}
 }
 
-// restart restarts the server, and discards the connections that this has broken.
+// restart restarts the server, and discards the connections that the restart has broken.
 func (g *guard) restart(how func(testing.TB)) {
 	how(g.t)
 	reconnect(g.Admin)

@@ -37,7 +37,7 @@ func (g *guard) session(level Isolation) session {
 	conn, err := g.Writer.Conn(g.t.Context())
 	testkit.Must(g.t, err)
 	g.t.Cleanup(func() {
-		if g.t.Failed() { // its transaction may be open
+		if g.t.Failed() { // the connection's transaction may be open
 			_ = conn.Raw(func(any) error { return driver.ErrBadConn })
 		}
 		conn.Close()
@@ -54,7 +54,7 @@ type waiter struct {
 	done   chan error
 }
 
-// waits begins a transaction in the background, and returns when it waits for a lock.
+// waits begins a transaction in the background, and returns once the transaction waits for a lock.
 func (s session) waits(body string) waiter {
 	s.g.t.Helper()
 	w := waiter{s, s.Begin + body, make(chan error, 1)}
@@ -66,8 +66,8 @@ func (s session) waits(body string) waiter {
 	return w
 }
 
-// result waits for the outcome. Like the Go helpers, it retries once if the snapshot was outdated. missed says that an
-// early snapshot can have missed a write, so that the guard must refuse it.
+// result waits for the transaction's outcome. Like the Go helpers, it retries once if the snapshot was outdated. missed
+// says that an early snapshot may have missed a write, so that the guard must refuse the first attempt.
 func (w waiter) result(missed bool) error {
 	w.g.t.Helper()
 	err := <-w.done
@@ -82,7 +82,7 @@ func (w waiter) result(missed bool) error {
 
 func (w waiter) succeeds(missed bool) { w.g.t.Helper(); w.g.must(w.script, w.result(missed)) }
 
-// marked returns invoices on which token 41 creates the mark, raises it, and equals it.
+// marked returns three invoices, keyed by their marks. On them, token 41 creates the mark, raises it, or equals it.
 func (g *guard) marked() map[int64]invoice {
 	all := map[int64]invoice{0: g.invoice(), 40: g.invoice(), 41: g.invoice()}
 	g.ok(g.tx(all[40].claim(40) + all[41].claim(41)))
@@ -90,7 +90,7 @@ func (g *guard) marked() map[int64]invoice {
 }
 
 func newerTokenWaitsForAnOpenWriter(g *guard, a, b session) {
-	for _, bothWrite := range []bool{true, false} { // if not, only the guard can order them
+	for _, bothWrite := range []bool{true, false} { // if not, only the guard can order the transactions
 		for mark, i := range g.marked() {
 			older, newer, want := i.claim(41), i.claim(42), 41
 			if bothWrite {
@@ -141,8 +141,8 @@ func oneHoldersTransactionsRunConcurrently(g *guard, a, b session) {
 	g.want(i.items(), 4)
 }
 
-// Two transactions of the new holder both find the older mark. One raises it, and the other follows. Upgrading a shared
-// lock would deadlock here.
+// Two transactions of the new holder both find the older mark. The first raises the mark, and the second waits for the
+// first. Upgrading a shared lock would deadlock here.
 func concurrentRaisesDoNotDeadlock(g *guard, a, b session) {
 	i := g.invoice()
 	g.ok(g.tx(i.claim(41)))
@@ -153,7 +153,7 @@ func concurrentRaisesDoNotDeadlock(g *guard, a, b session) {
 	g.want(i.items(), 2)
 }
 
-// That includes new resources, whose marks are next to the locked one in the index.
+// A locked mark blocks no other resource, not even a new resource whose mark is next to the locked mark in the index.
 func otherResourcesAreNotBlocked(g *guard, a, b session) {
 	i, other := g.invoice(), g.invoice()
 	g.ok(g.tx(other.claim(7)))
@@ -165,7 +165,7 @@ func otherResourcesAreNotBlocked(g *guard, a, b session) {
 	w.succeeds(false)
 }
 
-// That holds even if the claim had to wait within the same transaction.
+// A read after the claim sees the earlier holder's writes, even if the claim had to wait within the same transaction.
 func readAfterTheClaimSeesOlderWrites(g *guard, a, b session) {
 	i := g.invoice()
 	g.ok(g.tx(i.claim(41) + i.set(100)))

@@ -15,7 +15,8 @@ import (
 // RunLostGuards runs the part of the contract about migrations that remove a guard. The administrator must be able to
 // drop a guarded table.
 func RunLostGuards(t *testing.T, open Open) {
-	// These share a database, and each has prefixes of its own, so none meets a pass that another has left.
+	// The scenarios share a database. The guard remembers a passed check for lost triggers, so each scenario has its
+	// own prefixes, and never meets a pass that another scenario has left.
 	all := scenarios{
 		"RebuiltTableStopsOnlyItsOwnJobs":         rebuiltTableStopsOnlyItsOwnJobs,
 		"RenamedAndRebuiltTableIsNoticed":         renamedAndRebuiltTableIsNoticed,
@@ -35,7 +36,7 @@ func RunLostGuards(t *testing.T, open Open) {
 }
 
 // RunUpgradeToTheCheck tests the installation that adds the check for lost triggers, for a guard whose check has no
-// version. forget is the SQL that empties the check's lists, as they were before it existed.
+// version. forget is the SQL that empties the check's lists, as they were before the check existed.
 func RunUpgradeToTheCheck(t *testing.T, open Open, forget string) {
 	run(t, open, "RefusesATableThatWasDroppedEarlier", func(g *guard) { upgradeRefusesATableThatWasDroppedEarlier(g, forget) })
 }
@@ -48,7 +49,7 @@ type watched struct {
 
 const watchedColumns = " (id VARCHAR(20) PRIMARY KEY, n INT)"
 
-// table creates one without a guard.
+// table creates a table without a guard.
 func (g *guard) table(name, prefix string) watched {
 	g.t.Helper()
 	g.admin("CREATE TABLE " + name + watchedColumns)
@@ -66,7 +67,7 @@ func (w watched) installFlags(more ...string) []string {
 	return append([]string{"install", "--table", w.name, "--resource", w.options().Resource}, more...)
 }
 
-// script prints the table's installation.
+// script returns the SQL that fence install --print gives for the table.
 func (w watched) script() string {
 	flags := w.installFlags("--print")
 	if !w.g.Embedded {
@@ -79,11 +80,11 @@ func (w watched) script() string {
 func (w watched) guard() watched {
 	w.g.t.Helper()
 	w.g.install(w.options())
-	w.g.t.Cleanup(func() { _ = w.g.Uninstall(w.name, false) }) // the test may have uninstalled it
+	w.g.t.Cleanup(func() { _ = w.g.Uninstall(w.name, false) }) // the test may have uninstalled the guard
 	return w
 }
 
-// rebuild is what a migration tool does for a change that the database cannot make in place.
+// rebuild replaces the table with a copy, as a migration tool does for a change that the database cannot make in place.
 func (w watched) rebuild() {
 	w.g.t.Helper()
 	w.g.admin(fmt.Sprintf("CREATE TABLE copy%s; DROP TABLE %s; ALTER TABLE copy RENAME TO %[2]s", watchedColumns, w.name))
@@ -118,7 +119,8 @@ func (g *guard) refuses(resource, command string) {
 	g.want("SELECT COUNT(*) FROM "+g.Schema+"high_water WHERE resource = "+g.quote(resource), 0)
 }
 
-// statusShows expects exit code 1, and a command for the table. The servers qualify its name.
+// statusShows checks that fence status exits with 1 and suggests a command for the table. Except on SQLite, the command
+// has the table's qualified name.
 func (w watched) statusShows(command, flags string) {
 	w.g.t.Helper()
 	w.g.commandFails(exitFailure, command+` \S+ --table (\w+\.)?`+w.name+regexp.QuoteMeta(flags)+"\n", "status")
@@ -157,7 +159,7 @@ func renamedAndRebuiltTableIsNoticed(g *guard) {
 	g.table("moved", "moved/").guard()
 	g.admin("ALTER TABLE moved RENAME TO arrived")
 	watched{g, "arrived", "moved/"}.guard()
-	g.admits("moved/1") // it has kept its triggers
+	g.admits("moved/1") // the renamed table has kept its triggers
 }
 
 func droppedTableNeedsAnUninstall(g *guard) {
@@ -193,7 +195,8 @@ func scriptGuardsACopyWhileTheOriginalExists(g *guard) {
 	swapped.wantOnlyItGuarded("original")
 }
 
-// wantOnlyItGuarded checks that the table has taken over the guard of the one that it has replaced, and drops that.
+// wantOnlyItGuarded checks that w has taken over the guard of the table that it has replaced, and drops the replaced
+// table.
 func (w watched) wantOnlyItGuarded(replaced string) {
 	g := w.g
 	g.t.Helper()
@@ -205,7 +208,8 @@ func (w watched) wantOnlyItGuarded(replaced string) {
 }
 
 func printedUninstallNoticesARename(g *guard) {
-	g.table("formal", "formal/").guard() // without any prefix, the last pass would cover every scenario's resources
+	// Keep another table guarded. If no prefix remained, the last passed check would cover every scenario's resources.
+	g.table("formal", "formal/").guard()
 	g.table("former", "former/").guard()
 	g.admin("ALTER TABLE former RENAME TO latter")
 	script := func(name string) error { return g.Client(g.command("uninstall", "--table", name, "--print")) }
@@ -245,7 +249,7 @@ func resourceBelongsToItsLongestPrefix(g *guard) {
 	g.table("tenants", "tenant/").guard().rebuild()
 	g.table("tenant_one", "tenant/1/").guard()
 	g.table("tenant_ones_logs", "tenant/1/löge/").guard().rebuild()
-	// None of these passes may stand for a name that is refused.
+	// None of these passed checks may be remembered for a name that must be refused.
 	g.admits("ten", "tenant", "tenant/1/a", "tenant/1/l", "tenant/1/löge", "tenant/1/lüge/1", "tenant/1/z")
 	for _, resource := range []string{"tenant/0", "tenant/1", "tenant/2/a", "tenant/1/löge/1"} {
 		g.refuses(resource, reinstall)

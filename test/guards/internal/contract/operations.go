@@ -60,7 +60,7 @@ func raiseRejectsOlderTokensAndNeverLowers(g *guard) {
 	g.raise("", 47, 0)
 	g.want(a.mark(), 48)
 	g.want(b.mark(), "50 h50")
-	g.raise(later.resource(), 47, 0) // the minimum already covers it
+	g.raise(later.resource(), 47, 0) // the minimum mark already covers the resource
 	g.fails(g.tx(later.claim(47)), later.stale(47, 48))
 	g.ok(g.tx(later.claim(48)))
 	g.failsAs(g.Admin, "UPDATE "+g.Schema+"settings SET least = 47", tampering)
@@ -136,7 +136,7 @@ func (g *guard) wantCounted(want int64) {
 	g.t.Helper()
 	var got int64
 	for _, r := range g.status().Reported {
-		got += r.Transactions + r.Statements + r.Rows // each dialect has one of them
+		got += r.Transactions + r.Statements + r.Rows // each dialect uses one of these counters
 	}
 	if got != want {
 		g.t.Errorf("report mode has counted %d writes, want %d", got, want)
@@ -182,7 +182,7 @@ func lostMarksAreReportedUntilRaised(g *guard) {
 	}
 }
 
-// Acknowledged writes and marks survive, and those of an open transaction do not.
+// Acknowledged writes and marks survive a restart, and the changes of an open transaction do not.
 func marksSurviveARestart(g *guard) {
 	g.createInvoices()
 	for _, how := range g.Restarts {
@@ -255,8 +255,8 @@ func lockSealsAsAWriter(g *guard) {
 	guardtest.CheckLockSeal(g.t, g.WriterTarget, nil, g.Sealer)
 }
 
-// Each run restarts the server in another way. Only the first needs every write path; the last has the marks of the
-// others. CI has only the first, whose restart is the most abrupt.
+// Each run restarts the server in another way. Only the first run needs every write path; the last run finds the marks
+// of the earlier runs. CI has only the first run, whose restart is the most abrupt.
 func guardPassesTheConformanceCheck(g *guard) {
 	g.createInvoices()
 	authority := guardtest.NewAuthority()
@@ -279,7 +279,7 @@ func guardPassesTheConformanceCheck(g *guard) {
 		if !slices.ContainsFunc(r.Results, func(x conform.Result) bool { return x.Case == 61 && x.Expected == "rejected" }) {
 			g.t.Errorf("the report lacks a late write after a prune; not tried: %v", r.NotTried)
 		}
-		if !g.Embedded { // a concurrent check would drop the first one's table
+		if !g.Embedded { // a concurrent check would drop the first check's table
 			other := g.Probe(0)
 			if _, err := other.Read(g.t.Context(), "verify"); !errors.Is(err, fence.ErrBusy) {
 				g.t.Errorf("a second check returned %v, want ErrBusy", err)

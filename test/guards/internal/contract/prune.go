@@ -14,7 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-// The scenarios run in order, because each leaves its marks to the next.
+// The scenarios run in order, because each scenario leaves its marks to the next.
 func pruneKeepsRejectionsAndLiveLeases(g *guard) {
 	testkit.SkipIfShort(g.t, "takes over a second")
 	g.createInvoices()
@@ -94,7 +94,8 @@ func floorMoved(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "another command has changed the minimum mark")
 }
 
-// overtaken leases a resource that the first prune is about to remove, and lets a second raise the floor above it.
+// overtaken leases a resource that the first prune is about to remove, and lets a second prune raise the minimum mark
+// above the lease's token.
 func overtaken(f Pruner) {
 	const perLease = 16
 	for i := range pruneBatch/perLease + 1 {

@@ -39,7 +39,7 @@ func (f Pruner) State() string {
 	return g.text("SELECT (SELECT COUNT(*) FROM " + f.Schema + "high_water), s.least FROM " + f.Schema + "settings s")
 }
 
-// Acquire returns the tokens of a live lease.
+// Acquire acquires a lease, and returns its token for each resource.
 func (f Pruner) Acquire(resource string, with ...string) []fence.Token {
 	f.t.Helper()
 	grant, err := f.Cluster.Acquire(f.t.Context(),
@@ -70,7 +70,7 @@ func (f Pruner) Finish(resource string, with ...string) fence.Token {
 	return tokens[0]
 }
 
-// Want checks the guard's response to tokens.
+// Want presents tokens to the guard, and checks that the result is want.
 func (f Pruner) Want(want error, tokens ...fence.Token) {
 	f.t.Helper()
 	err := fence.ErrBusy
@@ -82,7 +82,7 @@ func (f Pruner) Want(want error, tokens ...fence.Token) {
 	}
 }
 
-// MustPrune prunes with the cluster.
+// MustPrune runs a prune against the Pruner's cluster, and reports an error to the test.
 func (f Pruner) MustPrune(p fence.Prune) fence.Pruned {
 	f.t.Helper()
 	p.Cluster = f.Cluster
@@ -111,12 +111,12 @@ func (f Pruner) wantState(want string) {
 	}
 }
 
-// WantTooOldToPrune checks a released guard that must be upgraded first.
+// WantTooOldToPrune checks that a prune refuses a release's guard that must be upgraded first.
 func WantTooOldToPrune(t *testing.T, d Database) {
 	NewPruner(t, d).WantRefusal(fence.Prune{}, "too old")
 }
 
-// PruneAfterRelease prunes a guard that a released binary has installed, and then uses that binary on it.
+// PruneAfterRelease prunes a guard that a released binary has installed, and then uses that binary on the pruned guard.
 func PruneAfterRelease(t *testing.T, d Database, released string) {
 	f := NewPruner(t, d)
 	live, old, newest := f.Acquire("live")[0], f.Finish("old"), f.Finish("newest")

@@ -43,7 +43,7 @@ func workQueueProcessesEachOrderOnce(g *guard) {
 			stop := q.serveRequests()
 			defer stop()
 			q.overtakeFrozenWorker(false)
-			if !g.Embedded { // there, an open transaction blocks every writer
+			if !g.Embedded { // on SQLite, an open transaction blocks every writer
 				q.overtakeFrozenWorker(true)
 			}
 			stop()
@@ -89,7 +89,8 @@ func (q *queue) start(holder string, ttl time.Duration) (ctx context.Context, to
 	return ctx, granted.Token, strings.Fields(q.text("SELECT id FROM orders WHERE processed = 0 ORDER BY id"))
 }
 
-// process is not idempotent, so only the guard keeps an order from being processed twice.
+// process marks orders as processed in a fenced transaction. It is not idempotent, so only the guard keeps an order
+// from being processed twice.
 func (q *queue) process(ctx context.Context, due []string, beforeCommit func()) error {
 	return q.InTx(ctx, nil, func(tx *sql.Tx) error {
 		for _, id := range due {
@@ -115,7 +116,7 @@ func (q *queue) overtakeFrozenWorker(inTransaction bool) {
 	q.awaitRequests()
 	ctx, _, due := q.start("frozen", time.Second)
 	freeze := sync.OnceFunc(func() {
-		q.awaitRequests() // the frozen worker must not block them
+		q.awaitRequests() // the frozen worker must not block the requests
 		q.work()
 	})
 	if !inTransaction {

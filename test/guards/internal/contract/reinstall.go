@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/test/guards/internal/guardtest"
 )
 
-// installOption is a flag of fence install with a value other than its default, and the flag that undoes it.
+// installOption is a flag of fence install with a value other than its default, and the flag that restores the default.
 type installOption struct{ set, undo string }
 
 func (g *guard) installOptions() []installOption {

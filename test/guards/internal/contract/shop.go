@@ -17,7 +17,7 @@ type Shop struct {
 	NewInvoice string
 	// Migrate widens the types of the guarded columns, and adds the text column invoices.reference.
 	Migrate string
-	// Late are the dialect's own ways to change what invoice 1 or 3 has guarded.
+	// Late are the dialect's own ways to change the guarded data of invoice 1 or 3.
 	Late []string
 }
 
@@ -74,7 +74,8 @@ func exemptionsLetOtherCodeShareTheTables(g *guard) {
 	}
 	day()
 	g.admin(g.Shop.Migrate)
-	reconnect(g.Admin) // its driver has prepared queries for the old types; the writer's sessions stay
+	// The administrator's driver has prepared queries for the old types. The writer keeps its sessions.
+	reconnect(g.Admin)
 	g.ok("UPDATE invoices SET reference = 'r'; INSERT INTO invoices (id) VALUES (5000000000)")
 	day()
 	g.restart(g.Restarts[len(g.Restarts)-1])

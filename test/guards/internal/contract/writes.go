@@ -9,7 +9,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// writes share one database. Each uses invoices of its own.
+// writes are scenarios that share one database. Each scenario uses its own invoices.
 var writes = scenarios{
 	"EveryStatementNeedsTheCurrentToken":  everyStatementNeedsTheCurrentToken,
 	"StatementNeedsEveryResourcesToken":   statementNeedsEveryResourcesToken,
@@ -84,7 +84,7 @@ func tokenOfAnotherHolderIsAConflict(g *guard) {
 	anonymous := fmt.Sprintf(g.Claim, g.quote(a.resource()), 42, "NULL") + a.claimAs(42, "")
 	g.ok(g.tx(anonymous))
 	g.want(a.mark(), 42)
-	for range 2 { // a mark without a holder takes the first one that is named
+	for range 2 { // a mark without a holder takes the first holder that is named
 		g.ok(g.tx(a.claimAs(42, "b")))
 		g.ok(g.tx(anonymous))
 		g.want(a.mark(), "42 b")

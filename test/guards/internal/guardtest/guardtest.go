@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// Fence runs "highwater fence" from a binary, and returns its output. It must succeed. env is its whole environment.
+// Fence runs "highwater fence" from a binary, and returns its output. The command must succeed. env is the command's
+// whole environment.
 func Fence(t testing.TB, binary string, env []string, args ...string) string {
 	t.Helper()
 	return run(t, binary, env, append([]string{"fence"}, args...)...)

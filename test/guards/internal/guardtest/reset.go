@@ -26,7 +26,7 @@ func CheckReset(t *testing.T, target string, env []string, seal func(context.Con
 		env := append([]string{"HIGHWATER_ENDPOINTS=" + cluster.URL}, env...)
 		WantText(t, Fence(t, binary, env, append(args, target)...), "(?s)"+pattern)
 	}
-	// present wants a token to be rejected by the given mark, or accepted if that is 0.
+	// present checks that a token is rejected by the given mark, or accepted if mark is 0.
 	present := func(resource string, token int64, holder string, mark int64) {
 		t.Helper()
 		err := seal(fence.WithToken(t.Context(), fence.Token{Resource: resource, Number: token, Holder: holder}))

@@ -36,12 +36,12 @@ func StartTrace(t testing.TB, target string, args ...string) Trace {
 // Stop sends SIGTERM, and calls [Trace.Want].
 func (r Trace) Stop(code int, writes string, patterns ...string) {
 	r.t.Helper()
-	_ = r.Cmd.Process.Signal(syscall.SIGTERM) // if it has exited, its result says why
+	_ = r.Cmd.Process.Signal(syscall.SIGTERM) // if the trace has exited, its result says why
 	r.Want(code, writes, patterns...)
 }
 
-// Want waits for an exit code, for writes such as "items insert 2/0, items delete 0/1", with and without a token, and for
-// output that matches the patterns.
+// Want waits for the trace to exit, and checks its exit code, its writes, and that its output matches the patterns.
+// writes has the form "items insert 2/0, items delete 0/1", with the counts of writes with and without a token.
 func (r Trace) Want(code int, writes string, patterns ...string) {
 	r.t.Helper()
 	gotCode := r.Wait(r.t)

@@ -53,13 +53,14 @@ func CheckUpgrade(t *testing.T, target string, env []string, write func(ctx cont
 	}
 }
 
-// EachRelease runs test as a parallel subtest with the commit of each release. CI has only the first and the latest.
+// EachRelease runs test as a parallel subtest with the commit of each release. CI has only the first and the latest
+// release.
 func EachRelease(t *testing.T, test func(t *testing.T, commit string)) {
 	testbin.Each(t, testbin.Opened(t), test)
 }
 
-// EachDistinctRelease is [EachRelease] for a test that knows a release only by the files of a subject of
-// [testbin.Stored]. Of several releases that stored the same bytes, it runs only the latest.
+// EachDistinctRelease is like [EachRelease], for a test that uses only a release's files from [testbin.Stored] for
+// subject. Of several releases that stored the same bytes, it runs only the latest.
 func EachDistinctRelease(t *testing.T, subject string, test func(t *testing.T, commit string)) {
 	if os.Getenv("HIGHWATER_RECORD") != "" { // the files do not exist yet
 		EachRelease(t, test)

@@ -42,7 +42,8 @@ type Helper struct {
 
 type beganKey struct{}
 
-// Began wakes the predecessor if ctx belongs to a turn in which it wakes just before the successor's claim.
+// Began wakes the predecessor, if ctx belongs to a turn in which the predecessor wakes just before the successor's
+// claim.
 func Began(ctx context.Context) {
 	if wake, ok := ctx.Value(beganKey{}).(func()); ok {
 		wake()
@@ -135,7 +136,8 @@ type game struct {
 	acknowledged int64
 }
 
-// nextHolder also has a resource of its own, which it claims first: that must not fix the snapshot of the counter.
+// nextHolder returns the context of a new holder, with a higher token. The holder also has a resource of its own, which
+// it claims first. That first claim must not fix the snapshot of the counter.
 func (g *game) nextHolder() context.Context {
 	g.token++
 	return fence.WithToken(g.t.Context(),
@@ -177,7 +179,7 @@ func (g *game) add(ctx context.Context, read func(Session) (int64, error)) error
 	return err
 }
 
-// blocked starts an increment, and returns when it is waiting or has ended.
+// blocked starts an increment, and returns once the increment is waiting for a lock or has ended.
 func (g *game) blocked(ctx context.Context) <-chan error {
 	done := make(chan error, 1)
 	if g.Waiting == nil {
@@ -226,7 +228,7 @@ func (s SQL) Int(query string) (n int64, err error) {
 	return n, err
 }
 
-// Unsealed returns h as a holder would use it who does not seal.
+// Unsealed returns a copy of h that never seals, like a holder that omits the seal.
 func Unsealed(h Helper) Helper {
 	h.Guard = fence.SealFunc(func(context.Context) error { return nil })
 	return h
