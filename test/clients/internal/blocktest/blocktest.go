@@ -5,7 +5,8 @@
 //   - An error that means a rollback means that nothing was saved.
 //   - The next write on the block's connection or pool is saved or fails, and saves nothing of a block that rolled back.
 //
-// Most bodies of [Generated] break the manual's rules for a block. Those of [Sweep] keep them, and meet faults.
+// Most bodies of [Generated] break the manual's rules for a block. The bodies of [Sweep] keep the rules, and meet
+// faults.
 package blocktest
 
 import (
@@ -71,7 +72,8 @@ type Generated struct {
 
 // Check runs the bodies on one database.
 func (g Generated) Check(t *testing.T, db *Database) {
-	if db.Kind == "postgresql" && !slices.Contains(g.Lacks, "export") { // which a savepoint around the body would forbid
+	// Exporting a snapshot would fail if the helper put a savepoint around the body.
+	if db.Kind == "postgresql" && !slices.Contains(g.Lacks, "export") {
 		if r := Run(t, db, g.Helper, []string{"export"}); r.Outcome != Success {
 			t.Errorf("a block that exports its snapshot: got %+v, want success", r)
 		}
@@ -92,7 +94,8 @@ func (g Generated) Check(t *testing.T, db *Database) {
 	}
 }
 
-// Run runs one body and then an ordinary write, which must follow the third rule. A database serves one block at a time.
+// Run runs one body and then an ordinary write, which must follow the third rule in the package's documentation. A
+// database serves one block at a time.
 func Run(t *testing.T, db *Database, helper Helper, body []string) Result {
 	b := newBlock(t, db, body)
 	r := b.runThrough(helper)
@@ -111,7 +114,7 @@ type block struct {
 	db       *Database
 	resource string
 	result   Result
-	runs     int     // Go's helpers can run a body again after a deadlock
+	runs     int     // the body's runs, which Go's helpers can repeat after a deadlock
 	blocker  *sql.Tx // has the lock that step "timeout" waits for
 
 	continues bool // see [Call]
@@ -125,7 +128,7 @@ func newBlock(t *testing.T, db *Database, body []string) *block {
 // runThrough runs the block and the ordinary write.
 func (b *block) runThrough(helper Helper) Result {
 	b.db.exec(b.t, "INSERT INTO staging VALUES ('"+b.resource+"')")
-	defer b.unblock() // if the helper ends the test
+	defer b.unblock() // in case the helper ends the test
 	b.db.relay.trap.Store(&b.trap)
 	report := helper(b.t, b.db, Call{b.resource, b.continues, b.trap.setCancel}, b.run)
 	b.db.relay.trap.Store(nil)
@@ -162,7 +165,7 @@ func (b *block) run(do Do) error {
 	return nil
 }
 
-// step adds what other sessions do during a step.
+// step calls perform, together with what other sessions do during the step.
 func (b *block) step(step string, perform func() error) error {
 	switch {
 	case step == "evict":

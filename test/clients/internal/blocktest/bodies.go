@@ -12,7 +12,7 @@ import (
 
 var seed = flag.Uint64("block-seed", 1, "seed of the longer bodies of fenced blocks")
 
-// steps does not have "raise", which can only be last.
+// steps are the steps of generated bodies. They omit "raise", which can only be last.
 var steps = []string{"write", "commit", "rollback", "begin", "error", "truncate", "close", "evict"}
 
 // jobs are bodies that real jobs have. CI runs the first six.
@@ -32,20 +32,20 @@ var faults = []string{
 }
 
 const (
-	// sampledBodies is how many generated bodies run on a database that is not a helper's [Thorough] one.
+	// sampledBodies is how many generated bodies run on a database that [Thorough] has not chosen.
 	sampledBodies = 40
-	// thirdStepOneIn is the share of the bodies with a third step that run on the thorough one.
+	// One in thirdStepOneIn of the three-step bodies runs on the database that [Thorough] has chosen.
 	thirdStepOneIn = 8
 )
 
-// Thorough chooses the database on which a helper gets most cases, by the seed of [testkit.Sample]. The others get a
-// small sample. t is a test of that helper alone.
+// Thorough chooses the database on which a helper gets most cases, by the seed of [testkit.Sample]. The other databases
+// get a small sample. t is a test of that helper alone.
 func Thorough(t *testing.T, all []*Database) []*Database { return testkit.Sample(t, 1, all) }
 
-// Bodies returns the bodies of jobs and faults. The slow tier adds generated ones, or only a sample of those unless
-// isThorough. None has a step that is in without.
+// Bodies returns the bodies of jobs and faults. The slow tier adds generated bodies: all of them if isThorough, and
+// otherwise a sample. No body has a step that is in without.
 func (db *Database) Bodies(t *testing.T, isThorough bool, without ...string) [][]string {
-	if db.Kind == "sqlite" { // which has one writer at a time
+	if db.Kind == "sqlite" { // SQLite has one writer at a time
 		without = append(slices.Clone(without), "deadlock")
 	}
 	excluded := oneOf(without...)
@@ -63,7 +63,8 @@ func (db *Database) Bodies(t *testing.T, isThorough bool, without ...string) [][
 	return slices.DeleteFunc(bodies, func(body []string) bool { return slices.ContainsFunc(body, excluded) })
 }
 
-// generate returns every sequence of one or two steps, a sample of those with three, and 100 longer random ones.
+// generate returns every sequence of one or two steps, a sample of the sequences of three, and 100 longer random
+// sequences.
 func generate(t *testing.T, steps []string) [][]string {
 	extend := func(bodies [][]string, steps ...string) (longer [][]string) {
 		for _, body := range bodies {

@@ -17,14 +17,15 @@ import (
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-// CommandDatabases returns the databases for [Database.CheckBesideCommands]. Below the slow tier, that is one SQLite file.
+// CommandDatabases returns the databases for [Database.CheckBesideCommands]. Below the slow tier, it returns only one
+// SQLite file.
 func CommandDatabases(t *testing.T) []*Database {
 	if testkit.ByTier(t, true, true, false) {
 		return []*Database{onSQLite(t, "enforcing")}
 	}
 	all := Databases(t)
 	for _, db := range all {
-		if db.Kind == "sqlite" && db.Guard == "cooperative" { // which must allow an application's triggers
+		if db.Kind == "sqlite" && db.Guard == "cooperative" { // this guard must allow an application's triggers
 			db.exec(t, "CREATE TRIGGER own AFTER UPDATE ON contended BEGIN SELECT 1; END")
 		}
 	}
@@ -32,7 +33,7 @@ func CommandDatabases(t *testing.T) []*Database {
 }
 
 // CheckBesideCommands runs each fence command once, while all of the named helpers run blocks. Every command and every
-// block must succeed. No two helpers may share a [Runner]. endpoint is a cluster's.
+// block must succeed. No two helpers may share a [Runner]. endpoint is the URL of a cluster.
 func (db *Database) CheckBesideCommands(t *testing.T, helpers map[string]Helper, endpoint string) {
 	dir, id := t.TempDir(), rand.Text()[:8]
 	oldMark := db.addOldMark(t, "old/"+id)
@@ -42,7 +43,7 @@ func (db *Database) CheckBesideCommands(t *testing.T, helpers map[string]Helper,
 		running := make(chan string)
 		listeners = append(listeners, running)
 		w := writer{helper: helper, dir: dir, id: fmt.Sprint(id, len(listeners)), rest: 2}
-		if db.Kind == "sqlite" { // which has no queue, so writers that never all pause starve the command
+		if db.Kind == "sqlite" { // SQLite has no queue, so writers that never all pause starve the command
 			w.rest *= time.Duration(len(helpers))
 		}
 		writers.Go(func() {
@@ -80,7 +81,7 @@ type writer struct {
 	rest    time.Duration // the pause after a block, as a multiple of its duration
 }
 
-// run receives each command as it starts, and returns when the channel is closed.
+// run runs blocks until the channel running is closed. The channel delivers each command as it starts.
 func (w writer) run(t *testing.T, db *Database, running <-chan string) {
 	saved := 0
 	command, more := <-running
@@ -109,8 +110,8 @@ func (w writer) run(t *testing.T, db *Database, running <-chan string) {
 	t.Logf("%d blocks ran", saved)
 }
 
-// deadlockedWithRaise reports a limit that docs/guards/recovery.md documents. A first claim locks its mark and then the
-// minimum mark, and raising all marks locks them in the other order.
+// deadlockedWithRaise reports whether a block has met a deadlock that docs/guards/recovery.md documents. A first claim
+// locks its mark and then the minimum mark, and raising all marks locks them in the other order.
 func (db *Database) deadlockedWithRaise(command string, r Report) bool {
 	raisesAll := strings.HasPrefix(command, "fence raise ") && !strings.Contains(command, "--resource")
 	return db.Kind == "mysql" && raisesAll && r.Outcome == RolledBack && strings.Contains(r.Detail, "Deadlock found")
@@ -120,7 +121,8 @@ func (w writer) reportTraced() error {
 	return os.WriteFile(filepath.Join(w.dir, "written-"+w.id), nil, 0o600)
 }
 
-// oldToken stays above the minimum mark that each prune leaves, and far below the helpers' tokens.
+// oldToken is the token of the latest mark from addOldMark. It stays above the minimum mark that each prune leaves, and
+// far below the helpers' tokens.
 var oldToken atomic.Int64
 
 // addOldMark gives a prune something to remove, and returns the end of a query for that mark.
@@ -167,7 +169,7 @@ func (db *Database) commands(dir, endpoint, id string, writers int) [][]string {
 	}
 	install, unrelated := fence("install", slices.Concat(guard, options)...), "unrelated/"+id
 	prune := fence("prune", "--endpoints", endpoint, "--only-cluster")
-	if db.Kind == "mysql" { // whose marks belong to the server
+	if db.Kind == "mysql" { // MySQL's marks belong to the server, not to a database
 		prune[2] = strings.Replace(target, "/"+db.Name+"?", "/?", 1)
 	}
 	return [][]string{

@@ -21,10 +21,10 @@ type Database struct {
 	Kind    string `json:"kind"`    // postgresql, mysql or sqlite
 	Guard   string `json:"guard"`   // cooperative or enforcing
 	Address string `json:"address"` // PostgreSQL's URL, the socket for MariaDB's root, or SQLite's file
-	Name    string `json:"name"`    // on its server
-	TLS     bool   `json:"tls"`     // the helper must use it, without verifying the certificate
+	Name    string `json:"name"`    // the database's name on its server
+	TLS     bool   `json:"tls"`     // whether the helper must use TLS, without verifying the certificate
 	admin   *sql.DB
-	relay   relay // through which Address leads to the server
+	relay   relay // forwards connections from Address to the server
 }
 
 func (db *Database) String() string {
@@ -65,7 +65,8 @@ func Databases(t *testing.T) (all []*Database) {
 	return all
 }
 
-// TLSDatabases creates databases on new servers that have self-signed certificates. Only the slow tier has any.
+// TLSDatabases creates databases on new servers that have self-signed certificates. Outside the slow tier, it returns
+// nil.
 func TLSDatabases(t *testing.T) []*Database {
 	if testkit.ByTier(t, true, true, false) {
 		return nil
@@ -161,8 +162,8 @@ func (db *Database) statement(step, resource string, run, index int) string {
 	return ""
 }
 
-// evict does what a successor does, without its grace period: it ends the session that has locked the mark, if there is
-// one, and raises the mark. On SQLite, an open transaction keeps the successor out.
+// evict does what a successor does, without its grace period: it ends any session that has locked the mark, and raises
+// the mark. On SQLite, an open transaction keeps the successor out.
 func (db *Database) evict(t *testing.T, resource string) {
 	claim := "'" + resource + "', 999999999999999"
 	switch db.Kind {
@@ -172,7 +173,8 @@ func (db *Database) evict(t *testing.T, resource string) {
 		enter := "CALL fence.enter(" + claim + ", NULL); COMMIT"
 		if _, busy := db.admin.Exec("BEGIN; SET @fence_wait = 0, @slot = -1; " + enter); busy != nil {
 			db.exec(t, "CALL fence.blocker("+claim+", @slot, @session)")
-			_, _ = db.admin.Exec("KILL @session") // it may have just closed; otherwise the next statement fails
+			// The session may have just closed. If KILL fails for another reason, the next statement fails.
+			_, _ = db.admin.Exec("KILL @session")
 			db.exec(t, enter)
 		}
 	case "sqlite":

@@ -10,8 +10,8 @@ type faultKind string
 
 const (
 	cutBefore    faultKind = "a cut before"      // the server does not get the request
-	cutAfter     faultKind = "a cut after"       // the server has run it, and the client gets no response
-	cancellation faultKind = "a cancellation at" // the server has run it, and its response is late
+	cutAfter     faultKind = "a cut after"       // the server has run the request, and the client gets no response
+	cancellation faultKind = "a cancellation at" // the server has run the request, and the response is late
 )
 
 // fault happens at one round trip of a block. The zero value is no fault.
@@ -30,14 +30,14 @@ func (f fault) String() string {
 	return fmt.Sprintf("%s round trip %d of phase %d", f.kind, f.trip, f.phase)
 }
 
-// trap follows one block, and tells the relay when its fault is due.
+// trap follows one block, and tells the relay when the block's fault is due.
 type trap struct {
 	fault
 
 	mu       sync.Mutex
 	current  int    // the block's phase
-	trips    int    // that have begun in that phase
-	request  string // the start of the one that met the fault, or ""
+	trips    int    // the round trips that have begun in the current phase
+	request  string // the start of the request that met the fault, or ""
 	onCancel func() // nil once the block has ended
 }
 
@@ -65,7 +65,8 @@ func (p *trap) setCancel(cancel func()) {
 	p.onCancel = cancel
 }
 
-// cancel cancels the block, and delays the response. Whichever the driver notices first, the result must be true.
+// cancel cancels the block, and delays the response. Whether the driver first notices the cancellation or the response,
+// the outcome that the helper reports must be correct.
 func (p *trap) cancel() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

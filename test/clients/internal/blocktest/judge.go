@@ -8,7 +8,7 @@ import (
 
 // Result describes one block, and the ordinary write that followed it.
 type Result struct {
-	Kind    string // of the database
+	Kind    string // the kind of database
 	Body    []string
 	Steps   []string // the part of Body that completed
 	Failed  bool     // the next step failed, and its error left the body
@@ -16,12 +16,12 @@ type Result struct {
 	Detail  string
 
 	Saved     map[int]bool // the writes that are in the database, indexed like Body
-	Unchecked bool         // one of those was made in a transaction that had not presented the token
+	Unchecked bool         // a saved write was made in a transaction that had not presented the token
 	Repeated  bool         // the helper ran the body again, although a write of the earlier run was saved
 	Truncated bool         // a truncation was saved
-	SavedLate bool         // some of those changes were saved only by the ordinary write
+	SavedLate bool         // some of the block's changes were saved only by the ordinary write
 
-	LaterError error // of the ordinary write
+	LaterError error // the error of the ordinary write
 	LaterSaved bool
 
 	Fault     fault
@@ -66,7 +66,8 @@ func judgeLater(r Result) error {
 // the block and the ordinary write may fail.
 func judgeCorrect(r Result, afterFault bool) error {
 	saved, complete := len(r.Saved) > 0, r.savedAll()
-	// The manual's third rule describes this. The transaction keeps its lock on the mark.
+	// On MariaDB, a duplicate key can make the guard forget the token; see docs/reference/transactions.md. The
+	// transaction keeps its lock on the mark.
 	forgetsToken := r.Kind == "mysql" && slices.ContainsFunc(r.Steps, oneOf("duplicate", "conflict"))
 	want := Success
 	if r.Failed && r.Body[len(r.Steps)] == "raise" || forgetsToken && strings.Contains(r.Detail, "fence unclaimed") {
@@ -102,7 +103,7 @@ func (r Result) savedAll() bool { return len(r.Steps) == len(r.Body) && !r.lostC
 // "rollback" that matches it undoes the changes between the two.
 func (r Result) lostChange() bool {
 	var lost int
-	var lostAtBegin []int // for each open "begin"
+	var lostAtBegin []int // the value of lost at each open "begin"
 	for i, step := range r.Steps {
 		switch last := len(lostAtBegin) - 1; {
 		case step == "write" && !r.Saved[i], step == "truncate" && !r.Truncated:
@@ -118,7 +119,7 @@ func (r Result) lostChange() bool {
 	return lost > 0
 }
 
-// only reports whether the body has no other steps than these.
+// only reports whether the body has only the given steps.
 func (r Result) only(steps ...string) bool {
 	return !slices.ContainsFunc(r.Body, func(step string) bool { return !slices.Contains(steps, step) })
 }

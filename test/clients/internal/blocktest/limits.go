@@ -2,11 +2,12 @@ package blocktest
 
 import "slices"
 
-// HidesCommit reports a documented limit of the helpers that can only ask PostgreSQL whether a block has committed.
-// An example is "rollback write commit begin error". The server says that the block's own transaction was rolled back.
-// The helper would notice that the connection is in another one, but an aborted transaction answers no query.
+// HidesCommit reports whether r shows a documented limit of the helpers that can only ask PostgreSQL whether a block
+// has committed. An example is "rollback write commit begin error". The server says that the block's own transaction
+// was rolled back. The helper would notice that the connection is in another transaction, but an aborted transaction
+// answers no query.
 func (r Result) HidesCommit() bool {
-	// The block's own transaction is rolled back. After an error, "commit" does that too.
+	// The block's own transaction is rolled back. After an error, "commit" rolls back too.
 	end := slices.IndexFunc(r.Steps, oneOf("commit", "rollback"))
 	if end < 0 || r.Steps[end] == "commit" && !slices.Contains(r.Steps[:end], "error") {
 		return false
@@ -25,15 +26,15 @@ func (r Result) lastStatementFailed() bool {
 		return true
 	}
 	for _, step := range slices.Backward(r.Steps) {
-		if step != "evict" { // which runs on another connection
+		if step != "evict" { // "evict" runs on another connection
 			return step == "error"
 		}
 	}
 	return false
 }
 
-// DeadlockHidesCommit reports a documented limit on MariaDB and MySQL. TRUNCATE commits, which a helper notices because
-// its savepoint is gone. If a deadlock follows, that seems to explain the missing savepoint.
+// DeadlockHidesCommit reports whether r shows a documented limit on MariaDB and MySQL. TRUNCATE commits, which a helper
+// notices because its savepoint is gone. If a deadlock follows, the deadlock seems to explain the missing savepoint.
 // The helper then reports a rollback, although exactly the changes up to the truncation were saved.
 func (r Result) DeadlockHidesCommit() bool {
 	truncate := slices.Index(r.Steps, "truncate")
@@ -48,14 +49,15 @@ func (r Result) DeadlockHidesCommit() bool {
 	return r.Outcome == RolledBack && r.Truncated && !r.Unchecked && !r.Repeated
 }
 
-// lostCommitResponse reports that the connection was cut after the commit, and that only the outcome is wrong.
+// lostCommitResponse reports whether the connection was cut after the commit, and only the reported outcome is wrong.
 func (r Result) lostCommitResponse() bool {
 	r.Outcome = Success
 	return r.Fault.kind == cutAfter && r.Fault.phase > len(r.Body) && judgeCorrect(r, true) == nil
 }
 
-// RollsBackAfterCommit reports a documented result of the drivers that begin a transaction by themselves. In "commit
-// truncate rollback", the block's own transaction has committed. The helper does not report on the second one.
+// RollsBackAfterCommit reports whether r shows a documented result of the drivers that begin a transaction by
+// themselves. In "commit truncate rollback", the block's own transaction has committed. The helper does not report on
+// the second transaction.
 func (r Result) RollsBackAfterCommit() bool {
 	commit, truncate := slices.Index(r.Steps, "commit"), slices.Index(r.Steps, "truncate")
 	if commit < 0 || truncate < commit || !slices.Contains(r.Steps[truncate:], "rollback") {

@@ -9,9 +9,9 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-// relay forwards a helper's connections to their server. It counts their round trips, and can make one of them fail.
+// relay forwards a helper's connections to their server. It counts their round trips, and can make a round trip fail.
 type relay struct {
-	trips   atomic.Int64 // counted when the server starts to respond, and before the client can see that
+	trips   atomic.Int64 // round trips, counted when a response begins, before the client can see it
 	latency atomic.Int64 // a time.Duration that delays each response
 	trap    atomic.Pointer[trap]
 }
@@ -49,7 +49,7 @@ func forward(to, from net.Conn, passes func([]byte) bool) {
 type link struct {
 	relay    *relay
 	awaiting atomic.Bool          // the client has sent data since the server last did
-	sprung   atomic.Pointer[trap] // applies to the awaited response
+	sprung   atomic.Pointer[trap] // the trap that applies to the awaited response
 }
 
 func (l *link) request(data []byte) (passes bool) {

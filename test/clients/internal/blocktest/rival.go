@@ -8,8 +8,9 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-// PostgreSQL aborts the session that first looks for a deadlock, and each looks only once. So this function waits until
-// the rival is blocked before it completes the cycle.
+// postgresDeadlock creates the function for the step "deadlock". PostgreSQL aborts the session that first looks for a
+// deadlock, and each session looks only once. So the function waits until the rival is blocked before it completes the
+// cycle.
 const postgresDeadlock = `CREATE FUNCTION deadlock() RETURNS void SET deadlock_timeout = 1 LANGUAGE plpgsql AS $$ BEGIN
 	UPDATE contended SET n = 1 WHERE id = 1;
 	PERFORM pg_advisory_xact_lock(1); -- which the rival can see, unlike a row's lock
@@ -19,7 +20,8 @@ const postgresDeadlock = `CREATE FUNCTION deadlock() RETURNS void SET deadlock_t
 	UPDATE contended SET n = 1 WHERE id = 2;
 END $$`
 
-// PostgreSQL ignores a driver's request to cancel if it arrives before the statement. The lock timeout then ends the wait.
+// postgresBlocked creates the function for the step "timeout". PostgreSQL ignores a driver's request to cancel if the
+// request arrives before the statement. The lock timeout then ends the wait.
 const postgresBlocked = `CREATE FUNCTION blocked() RETURNS void SET lock_timeout = '10s' LANGUAGE sql
 	AS 'UPDATE contended SET n = 1 WHERE id = 2'`
 

@@ -12,10 +12,11 @@ import (
 
 const costPage = "docs/reference/transactions.md"
 
-// latency delays each response. Otherwise one could overtake the rest of a pipelined request, which would count twice.
+// latency delays each response. Otherwise a response could overtake the rest of a pipelined request, which would then
+// count twice.
 const latency = 3 * time.Millisecond
 
-// CountedDatabases returns those of [Databases] that have a server, with the latency that an exact count needs.
+// CountedDatabases returns the databases of [Databases] that have a server, with the latency that an exact count needs.
 func CountedDatabases(t *testing.T) []*Database {
 	all := slices.DeleteFunc(Databases(t), func(db *Database) bool { return db.Kind == "sqlite" })
 	for _, db := range all {
@@ -24,7 +25,8 @@ func CountedDatabases(t *testing.T) []*Database {
 	return all
 }
 
-// CheckRoundTrips compares the round trips that a helper adds to a transaction with its row in the manual's table.
+// CheckRoundTrips compares the round trips that a helper adds to a transaction with the helper's row in the manual's
+// table.
 func (db *Database) CheckRoundTrips(t *testing.T, row string, helper Helper) {
 	const unfenced = 3 // BEGIN, the write and COMMIT
 	var added []int64

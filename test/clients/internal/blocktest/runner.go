@@ -18,8 +18,8 @@ import (
 //
 // A block starts with a JSON object that has "helper" and the fields of [Call] and [Database]. Inside the block, the
 // runner prints "next" and reads a step, followed by a space and its statement; see [Do]. Step "return" ends the body.
-// Once the block has ended, it prints the [Outcome], a space and the error's text. It then reads step "write" for
-// [Report.Write], and prints "next" or that write's error.
+// Once the block has ended, the runner prints the [Outcome], a space and the error's text. It then reads step "write"
+// for [Report.Write], and prints "next" or that write's error.
 //
 // The line "cancel" can arrive at any time. The runner then cancels its block, if one is running, and prints "cancelled".
 type Runner struct {
@@ -95,7 +95,7 @@ func (r *Runner) Helper(name string) Helper {
 		testkit.Must(t, err)
 		call.OnCancel(r.cancel)
 		if send(string(start), "") == nil && body(send) == nil {
-			_ = send("return", "") // its response is the outcome
+			_ = send("return", "") // the response is the outcome
 		}
 		word, detail, _ := strings.Cut(response, " ")
 		outcome := Outcome(word)

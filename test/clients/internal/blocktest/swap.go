@@ -14,8 +14,8 @@ import (
 // SwapDatabase returns a database for [Database.CheckSwappedTable], on a new server of MariaDB or MySQL.
 func SwapDatabase(t *testing.T) *Database { return onMySQL(t, mytest.Start(t), "enforcing") }
 
-// CheckSwappedTable requires the blocks of a table's resources to fail while it has lost its triggers, and no others.
-// They must also fail while the guard lacks its check for lost triggers.
+// CheckSwappedTable checks that the blocks of a table's resources fail while the table has lost its triggers, and that
+// other blocks succeed. The table's blocks must also fail while the guard lacks its check for lost triggers.
 func (db *Database) CheckSwappedTable(t *testing.T, helper Helper) {
 	install := func() {
 		testbin.Run(t, nil, testbin.Current(t), "fence", "install", db.target(), "--table", "swapped", "--resource", "'swapped/' || name")

@@ -8,7 +8,8 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-// correctBodies keep the rules. Each way to make a savepoint has an error inside it, and a caught duplicate key.
+// correctBodies are bodies that keep the manual's rules. For each way to make a savepoint, one body fails inside the
+// savepoint, and another catches a duplicate key.
 var correctBodies = []string{
 	"write write",
 	"write savepoint write raise", "write savepoint duplicate undo write",
@@ -22,7 +23,7 @@ var correctBodies = []string{
 // result must agree with the data.
 //
 // The guard and TLS do not change a helper's round trips, so an enforcing guard and TLS have faults only around the
-// commit. CI runs two bodies, and loses the responses to the last two round trips of the first.
+// commit. CI runs two bodies, and loses the responses to the last two round trips of the first body.
 type Sweep struct {
 	Helper Helper
 	Lacks  []string // the steps for which the library has no call
@@ -43,7 +44,7 @@ func (s Sweep) Check(t *testing.T, db *Database) {
 	for i, body := range testkit.First(t, 2, bodies) {
 		healthy, end := w.try(body, fault{}), len(body)+1
 		switch {
-		case db.Kind == "sqlite": // which has no round trips
+		case db.Kind == "sqlite": // SQLite has no round trips
 		case isFull && db.Guard == "cooperative" && !db.TLS:
 			for phase := range end + 1 {
 				w.sweepPhase(body, phase)
@@ -75,7 +76,8 @@ type sweeper struct {
 	cutCommit bool
 }
 
-// sweepPhase skips a phase that an earlier body has reached through the same steps.
+// sweepPhase tries each kind of fault at each round trip of a phase. It skips a phase that an earlier body has reached
+// through the same steps.
 func (w *sweeper) sweepPhase(body []string, phase int) {
 	name := strings.Join(append(slices.Clone(body), "end")[:phase], " ")
 	if w.swept[name] {
@@ -97,7 +99,7 @@ func (w *sweeper) sweepFrom(body []string, f fault) (trips int) {
 	return trips
 }
 
-// try runs and judges one block with a fault, and what follows it.
+// try runs and judges one block with a fault, and then the write and the block that follow.
 func (w *sweeper) try(body []string, f fault) Result {
 	if f.kind != "" {
 		w.reconnect()
