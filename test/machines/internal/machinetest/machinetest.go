@@ -31,7 +31,7 @@ var (
 	machineScript string
 )
 
-// Network is the operator's machine, and the others that it has booted. They all end with the test.
+// Network is the operator's machine, and the machines that it has booted. They all end with the test.
 type Network struct {
 	// Dir is the operator's working directory, which is empty at first.
 	Dir string
@@ -39,7 +39,7 @@ type Network struct {
 	t     testing.TB
 	state string // the scripts' $MACHINES
 	env   []string
-	pid   int // of a process in the operator's namespaces
+	pid   int // the PID of a process in the operator's namespaces
 }
 
 // New returns a network without machines. The operator's PATH has [testbin.Current], and the command "machine", which
@@ -50,7 +50,8 @@ func New(t testing.TB) *Network {
 	if os.Geteuid() != 0 {
 		t.Skip("requires root, to boot machines")
 	}
-	// The options of a mount cannot have every character of a test's name, as t.TempDir would give them.
+	// t.TempDir would put the test's name in the path, and a mount's options cannot have every character of such a
+	// name.
 	state, err := os.MkdirTemp("", "machines-")
 	testkit.Must(t, err)
 	t.Cleanup(func() { testkit.Must(t, os.RemoveAll(state)) })
@@ -74,7 +75,7 @@ func (n *Network) start() {
 	cmd := exec.Command("unshare", "--net", "--mount", "bash", "-c", networkScript, "network.sh", debianRoot)
 	var stderr testkit.Output
 	cmd.Env, cmd.Stderr = n.env, &stderr
-	platform.SetProcessGroup(cmd) // it must survive an interrupted test, to halt the machines
+	platform.SetProcessGroup(cmd) // the script must survive an interrupted test, to halt the machines
 	input, err := cmd.StdinPipe()
 	testkit.Must(n.t, err)
 	output, err := cmd.StdoutPipe()
@@ -98,7 +99,7 @@ func (n *Network) start() {
 func (n *Network) logJournals() {
 	out, _ := n.Command("bash", "-c", `for name in $(ls "$MACHINES/by-name"); do
 		echo "== $name"; machine run "$name" journalctl --no-pager -o cat -n 20 -u 'highwater*'
-	done`).CombinedOutput() // a halted machine has an error instead
+	done`).CombinedOutput() // a halted machine prints an error instead of its journal
 	n.t.Logf("the machines' journals:\n%s", out)
 }
 
@@ -128,13 +129,14 @@ func (n *Network) RunOn(name, script string) string {
 	return n.output(n.CommandOn(name, "bash", "-eo", "pipefail", "-c", script))
 }
 
-// Path returns the name under which the test can open a file on a machine's disk, even while that is halted.
+// Path returns the name under which the test can open a file on a machine's disk, even while the machine is halted.
 func (n *Network) Path(name, path string) string {
 	return filepath.Join("/proc", strconv.Itoa(n.pid), "root", n.state, "by-name", name, "root", path)
 }
 
-// Boot starts new machines without Highwater, or halted ones with their disks, and waits for their sshd. The digits in
-// a name are the last part of the machine's addresses. "n3=9" or "proxy=4" gives it another number, which it then keeps.
+// Boot starts new machines without Highwater, or halted machines with their disks, and waits for their sshd. The digits
+// in a name are the last part of the machine's addresses. "n3=9" or "proxy=4" gives a machine another number, which it
+// then keeps.
 func (n *Network) Boot(names ...string) { n.t.Helper(); n.machine("boot", names) }
 
 // Install installs a package on machines, and keeps their configuration files. See [Package].

@@ -54,8 +54,8 @@ func unknownEntries(definition string) (lines []string) {
 	return lines
 }
 
-// build follows deploy/deb/nfpm.yaml and scripts/release, but leaves out the manual and the completions. It uses
-// dpkg-deb without compression, because nfpm takes minutes to compile and seconds to run.
+// build builds a Debian package as deploy/deb/nfpm.yaml and scripts/release do, but leaves out the manual and the
+// completions. It uses dpkg-deb without compression, because nfpm takes minutes to compile and seconds to run.
 func build(t testing.TB, binary string, readDeploy func(name string) string) string {
 	t.Helper()
 	testkit.Requires(t, "dpkg-deb")
