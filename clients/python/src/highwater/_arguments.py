@@ -37,7 +37,7 @@ def wait(value: Duration) -> float:
 
 
 def max_hold(value: Duration | None) -> float:
-    """Return math.inf if there is no limit. It is not sent to the cluster, so it can exceed a day."""
+    """Return the limit in seconds, or math.inf for none. It can exceed a day, because the cluster never sees it."""
     if isinstance(value, timedelta):
         value = value.total_seconds()
     if value is not None and (isinstance(value, bool) or not isinstance(value, (int, float)) or not value >= 0):

@@ -45,7 +45,7 @@ class _BaseClient:
             tls_ca: The PEM file of the CAs that verify the nodes. The default is `HIGHWATER_TLS_CA`, or else the
                 system's CAs.
             tls_cert: The PEM file of a client certificate. The default is `HIGHWATER_TLS_CERT`.
-            tls_key: The PEM file of that certificate's key. The default is `HIGHWATER_TLS_KEY`.
+            tls_key: The PEM file of the client certificate's private key. The default is `HIGHWATER_TLS_KEY`.
             timeout: The limit for each request with its retries, in seconds or as a timedelta. Time in a resource's
                 queue does not count.
             api_key_file: A file that holds an API key or a workload's token, and is read again when it changes. The
@@ -262,7 +262,7 @@ class Client(_BaseClient):
             raise
 
     def release(self, resource: str, token: int) -> None:
-        """Give up a reservation. It is no error if that has already been released or replaced, or has expired.
+        """Give up a reservation. A reservation that was already released or replaced, or has expired, is not an error.
 
         Raises:
             LeaseLost: The token was never issued for this resource.
@@ -324,7 +324,8 @@ class AsyncClient(_BaseClient):
 
         def cancel_block() -> None:
             # Expiring a timeout keeps this cancellation distinct from any that comes from outside.
-            if inside and lease._cause and not block.expired():  # not for an earlier grant that was never used
+            # The loss of an earlier grant, which the block never received, must not cancel the block.
+            if inside and lease._cause and not block.expired():
                 block.reschedule(0)
 
         body = _arguments.acquire_body(ttl, holder, metadata, limit, min_hold)
@@ -395,7 +396,10 @@ class AsyncClient(_BaseClient):
 
 
 class _Runtimes:
-    """A client's state in each process. A child needs its own connections, whether forked or sent a pickle."""
+    """A client's state in each process.
+
+    A child process needs its own connections, whether it inherits the client through a fork or a pickle.
+    """
 
     def __init__(self) -> None:
         self.by_process: dict[int, Runtime] = {}
@@ -406,7 +410,10 @@ class _Runtimes:
 
 
 def _disconnect(runtimes: dict[int, Runtime]) -> None:
-    """A block keeps its client alive. A lease that outlives its block opens a connection for each request."""
+    """Close the connections of a client that has been garbage collected.
+
+    A running block keeps its client alive. A lease that outlives its block opens a connection for each request.
+    """
     if runtime := runtimes.get(os.getpid()):
         runtime.is_abandoned = True
         background.loop().call_soon_threadsafe(lambda cluster: background.spawn(cluster.close()), runtime.cluster)

@@ -7,7 +7,7 @@ class HighwaterError(Exception):
     """The base class of this package's errors."""
 
     code = "internal"
-    """The API's error code, such as `lease-held`, or the client's own for an error that no node sends."""
+    """The API's error code, such as `lease-held`. An error that no node sends has a code of the client's own."""
 
     def __init__(self, message: str, /, **problem: Any) -> None:
         """Create an error with a message. The keyword arguments become `problem`."""
@@ -23,7 +23,7 @@ class BadRequest(HighwaterError, ValueError):
 
 
 class Refusal(BadRequest):
-    """A fenced block was refused. If it had not started, the open transaction is as it was."""
+    """A fenced block was refused. If the block had not started, the open transaction is unchanged."""
 
 
 class Unauthenticated(HighwaterError):

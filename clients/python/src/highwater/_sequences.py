@@ -36,7 +36,10 @@ async def ensure(send: Send, name: str, above: int) -> None:
 
 
 async def _start_at_least(send: Send, name: str, start: int) -> None:
-    """For a sequence that was deleted, or frozen before its first value, only a refusal tells the lowest start."""
+    """Start the sequence at `start`, or at the lowest start that the cluster allows if that is higher.
+
+    For a sequence that was deleted, or frozen before its first value, only a refusal reveals the lowest start.
+    """
     try:
         await send(api.start_sequence(name, start))
     except BadRequest as error:

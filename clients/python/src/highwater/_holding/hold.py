@@ -25,13 +25,14 @@ from .renewer import DUE
 from .runtime import Runtime
 from .seal_attempt import LONGEST, SHORTEST, Attempt
 
-CLEANUP_TIMEOUT = 3.0  # after a cancellation or a loss, when the cluster may be unreachable
-CLOSED_TIMEOUT = 1.0  # the same, once the client is closed
-PAUSE = 0.05  # before queueing again, and between tries of a busy guard
+# The timeout of a release after a cancellation or a loss, when the cluster may be unreachable.
+CLEANUP_TIMEOUT = 3.0
+CLOSED_TIMEOUT = 1.0  # the timeout of a release once the client is closed
+PAUSE = 0.05  # the delay before queueing again, and between attempts at a busy guard
 
 
 def finish(runtime: Runtime, lease: BaseLease) -> None:
-    """Raise if the block has ended normally, but its lease or its fenced writes are lost."""
+    """Check a block that has ended normally: raise if its lease or its fenced writes are lost."""
     try:
         lease.check()
     except LeaseLost as error:
@@ -46,7 +47,9 @@ def finish(runtime: Runtime, lease: BaseLease) -> None:
 
 
 class Hold[L: BaseLease]:
-    """Its coroutines run on the background thread. Call close however acquire ends, or to cancel it.
+    """Acquires and releases the lease of one hold. Its coroutines run on the background thread.
+
+    Call close after acquire, whatever the outcome. Calling close also cancels an acquire in progress.
 
     A grant that ends before the holder's code has run is no loss: the hold queues again for the time that is left.
     """
@@ -56,14 +59,15 @@ class Hold[L: BaseLease]:
         cluster: Hashable, targets: Callable[[], list[object]], replacing: int | None = None,
         max_hold: float = math.inf,
     ) -> None:
-        """With None for `cluster`, this is a reservation, and continues no lease that an open transaction keeps."""
+        """If `cluster` is None, the hold is a reservation, which never continues a lease kept by a transaction."""
         body = request.body or {}
         self._caller, self._own = Caller(), around_caller(request.name, body["holder"], targets)
         self._reserves = cluster is None
         self._has_min_hold = "min_hold_ms" in body
-        # Holds with equal terms can share a grant. A minimum hold is there to keep the same holder out too.
+        # Holds with equal terms can share a grant. A hold with min_hold shares none, because a minimum hold must also
+        # keep the same holder out.
         self._terms = None if self._has_min_hold or cluster is None else (cluster, request.name, body.get("limit"))
-        self._replacing = replacing  # the reservation that the request with the current idempotency key ends
+        self._replacing = replacing  # the token of the reservation that the current request ends
         self._reservation, self._max_hold = replacing, max_hold
         self._runtime = runtime
         self._send = runtime.cluster.send
@@ -82,25 +86,29 @@ class Hold[L: BaseLease]:
 
     @property
     def inherited(self) -> bool:
-        """Whether this is a forked child, which must leave the lease to its parent."""
+        """Whether this process is a forked child, which must leave the lease to its parent."""
         return os.getpid() != self._pid
 
     @property
     def resource(self) -> str:
-        """The granted resource, which for a pool is a slot, or the requested name until there is one."""
+        """The granted resource, which for a pool is a slot. Before the grant, it is the requested name."""
         return self._grant.resource if self._grant else self._request.name
 
     def acquire(self, failure: Exception | None = None) -> Job[L]:
-        """Get a lease. After a `failure` to hand one over, get another if that one has ended, or raise the failure."""
+        """Get a lease.
+
+        `failure` is the error that kept the previous lease from reaching the holder, such as a failed seal. If that
+        lease had ended, this gets a new lease. Otherwise it raises `failure`.
+        """
         return Job(self._acquire_or_explain(failure) if self._reservation else self._acquire(failure))
 
     def seal_attempt(self, task: asyncio.Task[object] | None = None) -> Attempt:
-        """Limit one try of a seal to the rest of the wait, within bounds."""
+        """Return one attempt at a seal, whose time limit is the rest of the wait, within bounds."""
         limit = max(min(self._left(), LONGEST), self._timeout, SHORTEST)
         return Attempt(self.resource, limit, self.close, lambda: self._runtime.closed, task)
 
     def pause_for(self, busy: GuardBusy) -> float:
-        """Return the delay before a seal is tried again, or raise the error if its time is up."""
+        """Return the delay before a seal is tried again, or raise `busy` if no time is left for a retry."""
         pause: float = max(busy.problem.get("retry_after_ms", 0) / 1000, PAUSE)
         if now() + pause > max(self._deadline, self._granted_at + self._timeout):
             raise busy
@@ -119,7 +127,10 @@ class Hold[L: BaseLease]:
         return Job(self._end(self._timeout if healthy else CLEANUP_TIMEOUT))
 
     async def _acquire_or_explain(self, failure: Exception | None) -> L:
-        """LeaseHeld would mean that another worker has the job, so it must not stand for the job's own reservation."""
+        """Acquire the lease, and raise BadRequest if the minimum hold of the job's own reservation prevents that.
+
+        LeaseHeld would tell the caller that another worker has the job.
+        """
         try:
             return await self._acquire(failure)
         except LeaseHeld as refusal:
@@ -158,7 +169,8 @@ class Hold[L: BaseLease]:
                 await end_shared(self._own)
             if not self._request.wait:
                 return await self._obtain()
-            if self._replacing and not failure:  # without a place, which may all be taken by the reservation's waiters
+            # The first try takes no place, because waits for the reserved resource may have taken all places.
+            if self._replacing and not failure:
                 with contextlib.suppress(LeaseHeld, LeaseLost):
                     return await self._try(self._left())
             name = self._runtime, self._request.name, (self._request.body or {}).get("limit")
@@ -166,7 +178,7 @@ class Hold[L: BaseLease]:
                 return await self._wait_in_process(ticket) or await self._obtain()
 
     async def _wait_in_process(self, ticket: Ticket) -> L | None:
-        """Wait for a place at the cluster, or until the time is up. Return a lease if polling gets one first."""
+        """Wait for a place in the cluster's queue until the time is up. Return a lease if a poll is granted first."""
         while not ticket.placed and self._left():
             if not ticket.polls:
                 await ticket.changed(self._left())
@@ -207,8 +219,8 @@ class Hold[L: BaseLease]:
         await asyncio.sleep(min(PAUSE, self._left()))
 
     async def _try(self, wait: float, polling: bool = False) -> L:
-        """Raises LeaseLost if the grant cannot be used."""
-        if self._key == "answered":  # the cluster would replay that response
+        """Send one acquire request, and return its lease. Raise LeaseLost if the grant cannot be used."""
+        if self._key == "answered":  # with the same key, the cluster would replay its earlier response
             self._request, self._key = replace(self._request, key=new_key()), "unused"
             self._replacing = None
         request = self._request
@@ -248,7 +260,7 @@ class Hold[L: BaseLease]:
         self._key = "unanswered"
 
     async def _extend(self, grant: api.Grant) -> None:
-        """The expiry counts from the start of the attempt, so a long wait leaves little of it."""
+        """Renew a new grant if that is due. Its TTL counts from the start of the attempt, so a long wait uses it up."""
         for _ in range(3):
             if grant.left() > DUE:
                 break
@@ -268,7 +280,7 @@ class Hold[L: BaseLease]:
         return ended
 
     async def _end(self, timeout: float) -> HighwaterError | None:
-        """Both the holder and a closing client can call this."""
+        """End the hold, only once. Both the holder and a closing client can call this."""
         async with self._ending:
             if self._ended:
                 return None
@@ -287,9 +299,10 @@ class Hold[L: BaseLease]:
                 return None
             return await self._withdraw(min(timeout, CLEANUP_TIMEOUT))
         if self._key == "unanswered" and isinstance(self._task.exception(), OutcomeUnknown) and not self._has_min_hold:
-            await asyncio.wait([spawn(self._withdraw(self._timeout))], timeout=CLOSED_TIMEOUT)  # and then it continues
+            # The withdrawal continues in the background after this timeout.
+            await asyncio.wait([spawn(self._withdraw(self._timeout))], timeout=CLOSED_TIMEOUT)
             return None
-        if lease := self._lease:  # possibly created since close
+        if lease := self._lease:  # the acquire may have created the lease after close was called
             lease._release()
             if not lease._cause and not lease._has_run_out() and lease._claims.open():
                 release = partial(self._release_grant, self._timeout)
@@ -298,7 +311,7 @@ class Hold[L: BaseLease]:
         return await self._release_grant(timeout)
 
     async def _withdraw(self, timeout: float) -> HighwaterError | None:
-        """Repeating the request without a wait leaves the queue, or reveals a grant to release."""
+        """Repeat the acquire without a wait, which leaves the queue or reveals a grant. Release any such grant."""
         with contextlib.suppress(HighwaterError):
             self._grant = await self._ask(replace(self._request, kind="release", wait=0), timeout)
         return await self._release_grant(timeout)

@@ -15,11 +15,11 @@ from .._system import native
 from .._transport.api import Grant
 from .transaction import Claims
 
-MARGIN = 1 / 8  # of the TTL; covers clock drift and the time to stop
+MARGIN = 1 / 8  # the fraction of the TTL that is reserved for clock drift and for stopping the work
 
 
 class BaseLease(ABC):
-    """What `Lease` and `AsyncLease` share. Use it to annotate a function that accepts either."""
+    """The base class of `Lease` and `AsyncLease`. Use it to annotate a function that accepts either."""
 
     def __init__(self, grant: Grant) -> None:
         """Only the client creates leases."""
@@ -36,11 +36,12 @@ class BaseLease(ABC):
         self._received = False  # whether its block has started
         self._late = False  # whether the listener knows that its renewal is late
         self._released = False
-        self._max_hold = self._limit = math.inf  # the latter is when the former has passed
+        self._max_hold = self._limit = math.inf  # _limit is the time at which _max_hold runs out
         self._cause: LeaseLost | None = None
         self._renewal_error: HighwaterError | None = None
         self._claims = Claims()
-        self._commit_note = ""  # for the error of a hold that is lost after a fenced block may have committed
+        # A note for the LeaseLost error, which says that a fenced block has committed or may have.
+        self._commit_note = ""
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.resource!r} token={self.token}>"
@@ -55,13 +56,16 @@ class BaseLease(ABC):
     def progress(self) -> None:
         """Restart `max_hold`, which then limits the time between two calls instead of the whole job.
 
-        Sends no request, and is safe on any thread. Does nothing without a `max_hold`, or once that has passed.
+        Sends no request, and is safe on any thread. Does nothing without a `max_hold`, or once `max_hold` has run out.
         """
         if (moment := native.now()) < self._limit:
             self._limit = max(self._limit, moment + self._max_hold)
 
     def _loss(self) -> LeaseLost | None:
-        """Evaluate the deadline now: after a pause, the holder may run before the background thread does."""
+        """Return the cause of the loss, or None if the lease is not lost.
+
+        This reads the clock, because after a pause the holder may run before the background thread does.
+        """
         if os.getpid() != self._pid:
             return LeaseLost(f"the lease on {self.resource!r} belongs to the parent process")
         if self._is_at_limit():
@@ -133,7 +137,7 @@ class AsyncLease(BaseLease):
         self.ended: asyncio.Event = _AsyncEvent(self._has_ended)
         """Is set when the lease is lost or the block ends. A task that can outlive the block should watch it."""
         self._loop = loop
-        self._on_loss = weakref.ref(on_loss)  # it must not keep an abandoned block from the garbage collector
+        self._on_loss = weakref.ref(on_loss)  # a strong reference would keep an abandoned block from being collected
 
     def _notify(self) -> None:
         with contextlib.suppress(RuntimeError):  # the holder's loop is closed
@@ -144,7 +148,7 @@ class AsyncLease(BaseLease):
 
 
 class _Computed:
-    """An event whose state follows the clock, and so is right even before the background thread has set it."""
+    """An event whose state is computed from the clock, so it is correct even before the background thread sets it."""
 
     def __init__(self, condition: Callable[[], bool]) -> None:
         super().__init__()

@@ -1,6 +1,6 @@
 """Keeps a lease after its block has ended, until the transactions that presented it have ended too.
 
-Otherwise the next holder would evict such a transaction, after the application has taken its writes for done.
+Otherwise the next holder would evict such a transaction, whose writes the application believes to be complete.
 """
 
 import asyncio
@@ -21,7 +21,10 @@ POLL = 0.01
 
 
 class Lingering:
-    """It lives on the background thread. A hold whose `key` is equal can continue the lease, if there is a key."""
+    """A lease that is kept after its block has ended. Use it on the background thread.
+
+    A later hold with an equal `key` can continue the lease, unless the key is None.
+    """
 
     def __init__(
         self, runtime: Runtime, ended: BaseLease, name: str, key: Hashable, caller: Caller,
@@ -41,7 +44,10 @@ class Lingering:
         self.review()
 
     def review(self) -> asyncio.Task[None] | None:
-        """Return the release if no transaction is open. Otherwise their ends will call this again."""
+        """Start the release if no transaction is open, and return its task, or None if it has not started.
+
+        The end of each open transaction calls this method again.
+        """
         if not self._task:
             self._transactions.update(self.lease._claims.transactions)
             for each in self._transactions:
@@ -79,7 +85,11 @@ class Lingering:
                 del _by_name[self._pid, name]
 
     def is_held_for(self, runtime: Runtime) -> bool:
-        """Another client is a competitor, unless it replaces this one, as when each call creates its own."""
+        """Report whether the lease is still held, and the client of `runtime` may continue it.
+
+        Another client is a competitor, unless the lease's own client is closed or garbage collected. That happens when
+        each call creates its own client.
+        """
         lease, own = self.lease, self._runtime
         is_held = not self._task and not lease._has_run_out() and (not lease._cause or own.closed)
         return is_held and (runtime is own or own.closed or own.is_abandoned)
@@ -102,7 +112,7 @@ _polled: dict[int, set[Transaction]] = {}  # by process
 
 
 def _poll_until_end(transaction: Transaction) -> None:
-    """One timer serves all transactions whose driver can end them unnoticed."""
+    """Poll a transaction whose driver can end it unnoticed. One timer serves all such transactions."""
     def poll() -> None:
         polled.difference_update([each for each in polled if not each.is_open() or not each.kept])
         if polled:
@@ -129,16 +139,21 @@ def report_losses(runtime: Runtime, lease: BaseLease, transactions: list[Transac
 def around_caller(name: str, holder: str, targets: Callable[[], list[object]]) -> list[Lingering]:
     """Return the name's leases that the caller's own transaction keeps. Call it on the caller's thread.
 
-    Django knows the caller's transaction. So do `targets`, the connections and sessions that the caller seals through.
-    Without either, only the caller that held the lease counts, and a block then checks that it is in the transaction.
+    Django knows the caller's transaction. Otherwise `targets` identifies it, by returning the connections and sessions
+    that the caller seals through. Without either, only the caller that held the lease matches, and a fenced block later
+    checks that it is in the transaction.
     """
     return [each for each in list(_by_name.get((os.getpid(), name), ())) if each.encloses(holder, targets)]
 
 
 async def settle(name: str, runtime: Runtime, key: Hashable = None, own: Collection[Lingering] = ()) -> Lease | None:
-    """Release the name's leases whose transactions have just ended. Hand one of `own` over if its key is equal."""
+    """Release the name's leases whose transactions have just ended.
+
+    If a lease in `own` has an equal `key` and is still held, return it for the caller to continue.
+    """
     for each in list(_by_name.get((os.getpid(), name), ())):
-        if each not in _by_name.get((os.getpid(), name), ()):  # it has gone during an earlier one's release
+        # The lease was removed while an earlier release was awaited.
+        if each not in _by_name.get((os.getpid(), name), ()):
             continue
         if release := each.review():
             await asyncio.shield(release)
@@ -150,7 +165,7 @@ async def settle(name: str, runtime: Runtime, key: Hashable = None, own: Collect
 
 
 async def end_shared(own: Collection[Lingering]) -> None:
-    """Release the leases that only a test's transaction keeps, for a reservation, which cannot continue them."""
+    """Release the leases that only a test's transaction keeps, because a reservation cannot continue them."""
     for each in own:
         is_kept = each in _by_name.get((os.getpid(), each.lease.resource), ())
         if is_kept and all(transaction.is_shared for transaction in each.lease._claims.open()):

@@ -27,7 +27,7 @@ class _Line:
 
 
 class Ticket:
-    """One wait's position. Once it is `placed`, the wait may join the cluster's queue."""
+    """One wait's position in its line. Once the ticket is `placed`, the wait may join the cluster's queue."""
 
     def __init__(self, line: _Line) -> None:
         self.placed = False
@@ -36,7 +36,10 @@ class Ticket:
 
     @property
     def polls(self) -> bool:
-        """Whether it must ask without queueing. Other names have all places, and its own may be free."""
+        """Whether the wait must poll the cluster without queueing.
+
+        The first wait of a name polls when other names have taken all places, because its resource may be free.
+        """
         return not self._line.placed and next(iter(self._line.waiting)) is self
 
     async def changed(self, timeout: float) -> None:
@@ -64,7 +67,7 @@ class Places:
         self._ready: OrderedDict[_Line, None] = OrderedDict()  # lines whose first wait lacks only a free place
 
     def poll_interval(self) -> float:
-        """Each poll is a write, so the interval grows with the number of names."""
+        """Return the delay between polls. Each poll is a write, so the delay grows with the number of names."""
         return refresh_interval(len(self._ready))
 
     @contextlib.contextmanager
@@ -100,7 +103,8 @@ class Places:
             self._mark(line)
 
     def _mark(self, line: _Line) -> None:
-        # A quarter is kept for names that have no place. Otherwise a few long lines would leave all others to poll.
+        # A quarter of the places is kept for names that have none. Otherwise a few long lines would force all other
+        # names to poll.
         may_grow = line.placed < PER_NAME and self._taken < 0.75 * _capacity()
         if line.waiting and (may_grow or not line.placed):
             self._ready[line] = None
@@ -112,5 +116,5 @@ _by_process: dict[int, Places] = {}
 
 
 def of_process() -> Places:
-    """All clients share the places, because they share the limit on file descriptors."""
+    """Return this process's places. All clients share them, because they share the limit on file descriptors."""
     return _by_process.setdefault(os.getpid(), Places())

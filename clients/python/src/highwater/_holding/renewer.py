@@ -14,8 +14,8 @@ from .lease import MARGIN, BaseLease
 
 TICK = 0.05  # the clock is polled because a sleep does not count system suspend
 DUE = 3 / 4  # a lease is renewed when this much of its TTL is left
-NEARLY_DUE = 7 / 8  # or this much, if it can share a request
-LATE = 1 / 2  # the listener is told when this much is left
+NEARLY_DUE = 7 / 8  # a lease with this much of its TTL left is renewed early if it can share a request
+LATE = 1 / 2  # the listener is told of a late renewal when this much of the TTL is left
 
 
 class Renewer:
@@ -53,7 +53,7 @@ class Renewer:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def _candidates(self) -> list[BaseLease]:
-        """Return the leases that have ended or are nearly due. A tick costs little for each of the others."""
+        """Return the leases that have ended or are nearly due. Skipping the other leases keeps a tick cheap."""
         moment = now()
         return [
             lease for lease in self._leases
@@ -91,7 +91,7 @@ class Renewer:
 
     async def _renew(self, leases: list[BaseLease]) -> None:
         grants = [lease._grant for lease in leases]
-        # The call lasts while it can save a lease, but the shortest TTL sets its pace.
+        # The call lasts as long as it can still save a lease, but no longer than the shortest TTL allows.
         pace = min((DUE - MARGIN) * min(grant.ttl for grant in grants), MAX_ATTEMPT)
         timeout = min(max(TICK, *map(_usable, grants)), pace)
         try:

@@ -30,7 +30,7 @@ class Runtime:
 
     @contextmanager
     def call(self, cleanup: Cleanup | None = None) -> Iterator[None]:
-        """Run a block that close interrupts with ClientClosed. Close then awaits its `cleanup`."""
+        """Run a block that `close` interrupts with ClientClosed. `close` then awaits `cleanup`."""
         task = asyncio.current_task()
         assert task
         self._calls[task] = cleanup

@@ -15,7 +15,7 @@ from .._system.native import now
 
 SHORTEST = 5.0  # seconds; a guard takes 2 to evict, and 3 to report that it is busy
 LONGEST = 60.0
-GRACE = 1.0  # for a driver to cancel its statement, which keeps the connection usable
+GRACE = 1.0  # the time for a driver to cancel its statement, which keeps the connection usable
 _POLL = 0.1
 
 _current: ContextVar[Attempt | None] = ContextVar("highwater seal", default=None)
@@ -26,13 +26,13 @@ class Attempt:
         self, resource: str, limit: float, release: Callable[[], object], is_closed: Callable[[], bool],
         task: asyncio.Task[object] | None,
     ) -> None:
-        self.is_final = False  # its failure must reach the application, instead of being retried
+        self.is_final = False  # whether a failure must reach the application instead of being retried
         self.is_empty_block = False  # the seal is a fenced block, which is entered and left at once
         self._resource, self._limit, self._deadline = resource, limit, now() + limit
         self._release, self._is_closed = release, is_closed
         self._task, self._cancellations = task, task.cancelling() if task else 0
         self._sockets: dict[object, int] = {}  # duplicated descriptors; the thread that removes one closes it
-        self._end: dict[str, HighwaterError | None] = {}  # the first thread to set "error" decides how it ended
+        self._end: dict[str, HighwaterError | None] = {}  # the first thread to set "error" decides the outcome
         self._cancel: Callable[[], object] = lambda: None
 
     @contextmanager
@@ -46,7 +46,7 @@ class Attempt:
                 self._abort()
             if cause := self._end.setdefault("error", None):
                 if self._task and self._task.cancelling() > self._cancellations:
-                    raise asyncio.CancelledError from error  # the driver has replaced it with its own error
+                    raise asyncio.CancelledError from error  # the driver replaced the cancellation with an error
                 raise cause from error
             raise
         except BaseException:
@@ -60,7 +60,7 @@ class Attempt:
             raise cause
 
     def cancelling(self) -> AbstractAsyncContextManager[object]:
-        """Enclose the seal within `running`, so that an asynchronous one is cancelled at the limit."""
+        """Return a context that cancels an asynchronous seal at the time limit. Enter it inside `running`."""
         def cancel() -> None:
             with suppress(RuntimeError):  # the seal has just ended
                 timeout.reschedule(0)
@@ -100,7 +100,10 @@ class Attempt:
 
 
 def _running() -> Attempt | None:
-    """A task that a seal has started inherits its context, and can outlive it."""
+    """Return the current attempt, or None if there is none or it has finished without being aborted.
+
+    A task that a seal has started inherits the seal's context, and can outlive the seal.
+    """
     attempt = _current.get()
     return attempt if attempt and attempt._end != {"error": None} else None
 

@@ -1,4 +1,4 @@
-"""The database transactions that have presented a lease. It is not released while one of them is open."""
+"""The database transactions that have presented a lease. The lease is not released while any of them is open."""
 
 import asyncio
 import inspect
@@ -14,7 +14,8 @@ from weakref import WeakSet
 
 from .._system.background import Caller, Job, is_current_thread
 
-# A fate is empty while the transaction is open, and "decided" if the application knows how it ended.
+# A fate is a transaction's outcome. It is empty while the transaction is open, and "decided" if the application knows
+# how the transaction ended.
 Fate = Literal["", "decided", "closed", "unknown"]
 Wait = Callable[[Job[None]], object]  # how a blocking method of a library waits
 _LOSSES = {
@@ -24,22 +25,28 @@ _LOSSES = {
 
 
 class Transaction:
-    """`poll` runs on any thread, so it must not use the connection's socket."""
+    """A database transaction that has presented a lease.
 
-    database: object = None  # as its guard identifies it
-    id: object = None  # tells it from the next one on its connection, if polling can miss the gap between them
-    wrote = False  # a fenced block has finished in it
-    is_shared = False  # it is a test's, and spans requests that each believe that they have committed
-    needs_timer = False  # it can end without a call that is intercepted
+    `poll` returns the transaction's fate. It runs on any thread, so it must not use the connection's socket.
+    """
+
+    database: object = None  # the database's identity, as its guard reports it
+    # Distinguishes the transaction from the next one on its connection, if polling can miss the gap between the two.
+    id: object = None
+    wrote = False  # whether a fenced block has finished in the transaction
+    # Whether this is a test's transaction, which spans requests that each believe that they have committed.
+    is_shared = False
+    needs_timer = False  # whether the transaction can end without an intercepted call, and so must be polled
     ended_by: Caller | None = None
 
     def __init__(self, connection: object, poll: Callable[[], Fate] = lambda: "", wait: Wait = Job.result) -> None:
         self.connection, self._poll, self._wait = connection, poll, wait
-        self.targets = [connection]  # the connections and sessions through which the application uses it
-        self.is_current: Callable[[], bool | None] = lambda: None  # whether the caller is inside it, if that is known
+        self.targets = [connection]  # the connections and sessions through which the transaction is used
+        # Reports whether the caller is inside the transaction, or returns None if that is unknown.
+        self.is_current: Callable[[], bool | None] = lambda: None
         self.on_end: dict[object, Callable[[], object]] = {}
         self.kept: set[Callable[[], asyncio.Task[None] | None]] = set()  # each starts the release of a kept lease
-        self._fate: dict[str, Fate] = {}  # the first thread to set it decides
+        self._fate: dict[str, Fate] = {}  # the first thread to set "fate" decides the outcome
         self._pid = os.getpid()
 
     def is_open(self) -> bool:
@@ -68,7 +75,7 @@ class Transaction:
         return Job(release()) if is_due else None
 
     def wait_for_releases(self) -> None:
-        """If it has ended, wait until the leases that it kept are released."""
+        """If the transaction has ended, wait until the leases that it kept are released."""
         # The garbage collector can close a connection on the background thread, which must not wait.
         if (job := self._release()) and not is_current_thread():
             self._wait(job)
@@ -78,7 +85,7 @@ class Transaction:
             await job.complete()
 
     def loss(self, resource: str) -> tuple[int, str] | None:
-        """Return a log level and a message if it has ended, and fenced writes may have vanished unnoticed."""
+        """Return a log level and a message if the transaction has ended and its fenced writes may be lost unnoticed."""
         if not self.wrote or (fate := self._fate.get("fate")) not in _LOSSES:
             return None
         return logging.ERROR if fate == "closed" else logging.WARNING, (
@@ -87,7 +94,10 @@ class Transaction:
         )
 
     def ends_with(self, owner: Any, **fates: Fate) -> Transaction:
-        """Name the methods of one object that end it, with an empty fate for those that only may."""
+        """Intercept the methods of `owner` that end the transaction.
+
+        Each keyword names a method and gives the resulting fate, which is empty if the method does not always end it.
+        """
         for name, fate in fates.items():
             attributes = vars(owner)
             self.on_end[name] = partial(_restore, attributes, name, attributes.get(name))
@@ -98,7 +108,7 @@ class Transaction:
         """Wrap a method so that, if it ends the transaction, the kept leases are released before it returns."""
         @contextmanager
         def ending() -> Iterator[None]:
-            if fate in _LOSSES and self.is_open():  # afterwards, it would look like a rollback
+            if fate in _LOSSES and self.is_open():  # after the method has run, the loss would look like a rollback
                 self.end(fate)
             try:
                 yield
@@ -125,12 +135,15 @@ def _restore(attributes: dict[str, Any], name: str, previous: object) -> None:
 
 @dataclass
 class Claims:
-    """Where a token has been presented. A hold that continues an earlier one's lease shares them."""
+    """Records where a token has been presented. A hold that continues an earlier hold's lease shares its claims."""
 
-    transactions: list[Transaction] = field(default_factory=list)  # those that are open, or whose loss is unreported
-    inherited: list[Transaction] = field(default_factory=list)  # those that were open when this hold began
-    commits: dict[object, int] = field(default_factory=dict)  # by database: the last one, with PostgreSQL's ID
-    sealed_through: WeakSet[object] = field(default_factory=WeakSet)  # connections and sessions of MySQL
+    # The transactions that are open, or whose loss has not been reported.
+    transactions: list[Transaction] = field(default_factory=list)
+    inherited: list[Transaction] = field(default_factory=list)  # the transactions that were open when this hold began
+    # The lease's last commit in each database. On PostgreSQL, the value is the transaction's ID.
+    commits: dict[object, int] = field(default_factory=dict)
+    # The MySQL connections and sessions through which the token has been committed.
+    sealed_through: WeakSet[object] = field(default_factory=WeakSet)
 
     def open(self) -> list[Transaction]:
         return [each for each in self.transactions[:] if each.is_open()]

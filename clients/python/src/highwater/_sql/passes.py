@@ -16,7 +16,7 @@ def cover(database: object, name: bytes) -> bool:
 
 def add(database: object, scope: bytes) -> None:
     now = time.monotonic()
-    for key, at in _passed_at.copy().items():  # other threads change it
+    for key, at in _passed_at.copy().items():  # other threads change the dictionary
         if now - at >= _LASTS:
             _passed_at.pop(key, None)
     _passed_at[database, scope] = now

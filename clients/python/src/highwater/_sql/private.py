@@ -1,4 +1,4 @@
-"""Every use of a library's private attributes. None has a default: if one is missing, the helper refuses."""
+"""Every use of a library's private attributes. No read has a default: a missing attribute raises Refusal."""
 
 import sys
 from collections.abc import Callable, Iterator
@@ -29,20 +29,24 @@ open_managers = _reader("_num_transactions")
 asyncpg_transaction, asyncpg_state, asyncpg_managed = map(_reader, ("_top_xact", "_state.name", "_managed"))
 asyncpg_transport, pymysql_socket = _reader("_transport"), _reader("_sock")
 pymysql_was_closed = _reader("_closed")
-# MariaDB's connector. Its public `socket` closes the descriptor when it is collected.
+# MariaDB's connector. Its public `socket` closes the descriptor when the socket object is garbage collected.
 mariadb_was_closed, mariadb_get_descriptor = _reader("_closed"), _reader("_get_socket")
 # MySQL's connector
 connector_pooled, connector_socket = _reader("_cnx"), _reader("_socket.sock")
 # Django
 test_state = _reader("_TestState")
 # SQLAlchemy
-entered_transaction = _reader("_trans_context_manager")  # the one that a `with` statement will end
-joined_connections = _reader("_connections")  # each with its transaction, and whether the session commits that
+entered_transaction = _reader("_trans_context_manager")  # the transaction that a `with` statement will end
+# A session transaction's connections, each with its transaction and whether the session commits that transaction.
+joined_connections = _reader("_connections")
 is_flushing, mapper_registries = _reader("_flushing"), _reader("_all_registries")
 
 
 def wrap_asyncpg_ends(transaction: Any, wrap: Callable[[Any], Any]) -> None:
-    """Wrap the two methods through which one transaction ends. It has no __dict__, so it gets its own class."""
+    """Wrap the two methods through which an asyncpg transaction ends.
+
+    The transaction has no __dict__, so it gets a subclass of its own.
+    """
     kind, names = type(transaction), ("_Transaction__commit", "_Transaction__rollback")
     methods = {name: wrap(_reader(name)(kind)) for name in names}
     transaction.__class__ = type(kind.__name__, (kind,), {"__slots__": (), **methods})
@@ -54,12 +58,18 @@ def is_in_test_case(connection: Any) -> bool:
 
 
 def is_unittest_running() -> bool:
-    """A runner registers its result. The import of unittest says nothing, because libraries import it too."""
+    """Report whether a unittest runner has registered its result.
+
+    An imported unittest module proves nothing, because libraries import it too.
+    """
     return bool((signals := sys.modules.get("unittest.signals")) and _reader("_results")(signals))
 
 
 def ending_methods(connection: Any) -> list[str]:
-    """Name the methods through which SQLAlchemy ends a Connection's transaction. Its events come before the end."""
+    """Return the names of the methods through which SQLAlchemy ends a Connection's transaction.
+
+    SQLAlchemy's events cannot be used instead, because they fire before the transaction has ended.
+    """
     names = ["_commit_impl", "_rollback_impl", "_commit_twophase_impl", "_rollback_twophase_impl"]
     _reader(*names)(connection)
     return names
@@ -70,7 +80,7 @@ def on_checkin(pooled: Any, callback: Callable[[Any], None]) -> None:
 
     SQLAlchemy resets an isolation level in this way. A listener would change the application's pool.
     """
-    if record := _reader("_connection_record")(pooled):  # a detached connection has none
+    if record := _reader("_connection_record")(pooled):  # a detached connection has no record
         callbacks = _reader("finalize_callback")(record)
         if callback not in callbacks:
             callbacks.append(callback)
@@ -87,7 +97,7 @@ def table_binds(session: Any) -> list[Any]:
 
 @contextmanager
 def as_if_flushing(session: Any) -> Iterator[None]:
-    flushing, session._flushing = is_flushing(session), True  # SQLAlchemy's routing recipe tests this
+    flushing, session._flushing = is_flushing(session), True  # SQLAlchemy's recipe for routing sessions tests this flag
     try:
         yield
     finally:

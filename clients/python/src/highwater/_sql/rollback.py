@@ -1,4 +1,4 @@
-"""What follows a rollback that has failed.
+"""Decides whether a connection must be closed after its rollback has failed.
 
 On a connection that stayed in the block's transaction, the next commit would save the block's changes, and a later
 write under autocommit would be lost. But a rollback also fails if the server has already rolled back, as after a
@@ -23,7 +23,10 @@ _IDLE = 0  # a transaction state of libpq
 async def closing_on_failure(
     block: Block, guard: Guard, close: Callable[[], object] | None = None,
 ) -> AsyncIterator[None]:
-    """Enclose a rollback. Its error must not hide the block's, so only an interruption is raised."""
+    """Enclose a rollback, and close the connection if the rollback fails and changes may be pending.
+
+    The rollback's error must not hide the block's error, so only an interruption is raised.
+    """
     try:
         yield
     except BaseException as failure:
@@ -43,7 +46,7 @@ async def may_be_pending(block: Block, guard: Guard, failure: BaseException) -> 
     if code != "1305" and "no such savepoint" not in str(failure):
         return True
     # The savepoint ended with its transaction, but the block may have begun another.
-    if block.committed_inside:  # its error promises no rollback, and the application ends that transaction
+    if block.committed_inside:  # the block's error promises no rollback, and the application ends the new transaction
         return False
     with suppress(Exception):  # an ORM can refuse statements until the application has rolled back
         return not isinstance(guard, MySQL) or await has_begun(guard.query)
@@ -55,7 +58,7 @@ def left_behind() -> Refusal:
 
 
 def is_idle(driver: Any) -> bool:
-    """Report whether the driver knows that it is outside a transaction. Those of MySQL do not after an error."""
+    """Report whether the driver knows that it is outside a transaction. MySQL's drivers do not know after an error."""
     if hasattr(driver, "executescript"):  # sqlite3
         return not driver.in_transaction
     if hasattr(driver, "fetchrow"):  # asyncpg

@@ -1,4 +1,4 @@
-"""What the text of a statement shows."""
+"""Classifies SQL statements by their text."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""Lets a test write without tokens. All of it takes the privileges of the guard's owner, or grants nothing."""
+"""Lets a test write without tokens. Each step either needs the privileges of the guard's owner, or grants nothing."""
 
 from collections.abc import Callable
 from typing import Any
@@ -10,7 +10,10 @@ _TRIGGERS = "SELECT name, sql FROM sqlite_master WHERE type = 'trigger' AND name
 
 
 class Suspension:
-    """Create it in a transaction, whose rollback restores the guard after an error."""
+    """Suspends a guard until `end` is called.
+
+    Create it in a transaction, whose rollback restores the guard after an error.
+    """
 
     def __init__(self, database: str, run: Run, forget_marks: bool) -> None:
         self._run, self._is_maintenance = run, False
@@ -24,7 +27,7 @@ class Suspension:
 
     def ran(self, sql: str) -> None:
         """Call this after each of the test's statements."""
-        if self._is_maintenance and sql.upper().startswith("SET "):  # on MariaDB that ends maintenance
+        if self._is_maintenance and sql.upper().startswith("SET "):  # on MariaDB, SET ends maintenance
             self._run(_MAINTAIN)
 
     def _postgresql(self, forget_marks: bool) -> None:

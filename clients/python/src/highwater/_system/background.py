@@ -47,7 +47,8 @@ def is_current_thread() -> bool:
 class Caller:
     """The running task, thread or greenlet, or the job of a pool that copies contexts. Each has its own context.
 
-    A context's variables cannot identify it, because its copies inherit them. But only it can use its token.
+    Context variables cannot identify a caller, because copies of a context inherit them. But the token of a ContextVar
+    can be reset only in the context that created it.
     """
 
     def __init__(self) -> None:
@@ -56,7 +57,7 @@ class Caller:
     def is_current(self) -> bool:
         try:
             _probe.reset(self._token)
-        except (ValueError, RuntimeError):  # the latter if the owner is in this method too
+        except (ValueError, RuntimeError):  # RuntimeError if the owning context is in this method too
             return False
         self._token = _probe.set(None)
         return True
@@ -92,7 +93,7 @@ class Job[T]:
 
     def _finish(self, task: asyncio.Task[T]) -> None:
         if not task.cancelled():
-            task.exception()  # otherwise asyncio logs it if the caller has left
+            task.exception()  # otherwise asyncio logs the exception if the caller has left
         self._done.set()
 
     def result(self) -> T:
@@ -109,7 +110,10 @@ class Job[T]:
         return self._task.result()
 
     async def complete(self) -> T:
-        """Wait for the result, and postpone cancellations until then. One shield is not enough: anyio repeats them."""
+        """Wait for the result, and postpone cancellations until then.
+
+        One asyncio.shield is not enough, because anyio repeats its cancellations.
+        """
         cancellation = None
         while not self._done.is_set():
             try:

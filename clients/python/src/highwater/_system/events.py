@@ -65,7 +65,7 @@ class Events:
         self._delivering = False
 
     def emit(self, event: ClientEvent) -> None:
-        """Call it on the background thread."""
+        """Queue an event for the listener. Call this on the background thread."""
         if (listener := self._listener) is None:
             return
         with self._lock:
@@ -81,11 +81,15 @@ class Events:
         self._listener = None
 
     def report(self, level: int, message: str) -> None:
-        """Log from any thread. A handler can block, and its lock may be patched, so the background thread does not."""
+        """Log a message from any thread.
+
+        The background thread leaves the logging to another thread, because a handler can block, and its lock may be
+        patched.
+        """
         self._reports.append((level, message))
         if not background.is_current_thread():
             self.log_reports()
-        elif not greenlets.library():  # otherwise the next call of the client logs it
+        elif not greenlets.library():  # otherwise the client's next call logs the message
             with contextlib.suppress(RuntimeError):  # no thread can start now
                 native.start_thread(self.log_reports)
 

@@ -19,7 +19,7 @@ def library() -> str | None:
 
 
 class _Dispatcher:
-    """A greenlet that wakes the others of its thread, so that any number of them need two file descriptors."""
+    """A greenlet that wakes the other greenlets of its thread, so that together they need only two file descriptors."""
 
     def __init__(self, package: Any) -> None:
         self.waiters = 0

@@ -12,7 +12,7 @@ from .failover import Sender
 from .http import Request
 
 MAX_ALONE = 16  # requests in progress, beyond which operations are batched
-MAX_DELAY = 0.25  # how long a batch waits for one of them to finish
+MAX_DELAY = 0.25  # how long a batch waits for a request in progress to finish
 
 
 @dataclass

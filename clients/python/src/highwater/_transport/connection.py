@@ -13,7 +13,7 @@ MAX_DECODED = 16 << 20  # bytes of a compressed body
 
 # One thread reads, and h11 copies the data. Without a buffer, asyncio allocates 256 KiB for every read.
 _buffer = memoryview(bytearray(65536))
-_END = h11.EndOfMessage()  # events are immutable, so one serves all requests
+_END = h11.EndOfMessage()  # h11's events are immutable, so all requests share this object
 
 
 @dataclass
@@ -60,9 +60,9 @@ class Connection(asyncio.BufferedProtocol):
 
     def __init__(self, pool: Owner, urgent: bool) -> None:
         self.closed = False
-        self.urgent = urgent  # whether its latest request is a renewal or release
+        self.urgent = urgent  # whether the latest request is a renewal or release
         self._pool = pool
-        self._untried = True  # until the server has responded, or either side has closed it
+        self._untried = True  # true until the server has responded, or either side has closed the connection
         self._http = h11.Connection(h11.CLIENT, max_incomplete_event_size=MAX_HEAD)
         self._receiver: Receiver | None = None
 
@@ -97,11 +97,11 @@ class Connection(asyncio.BufferedProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self.closed = True
         if not exc and self._http.their_state is h11.SEND_BODY:
-            self._parse(b"")  # which ends a body that has no length
+            self._parse(b"")  # empty data ends a body that has no length
         self._finish(exc or ConnectionError("the connection was closed"))
 
     def _parse(self, data: bytes) -> None:
-        if not self._receiver:  # such as a proxy's 408 on an idle connection
+        if not self._receiver:  # nobody expects this data, such as a proxy's 408 on an idle connection
             return self.close()
         self._http.receive_data(data)
         try:

@@ -12,11 +12,11 @@ from typing import Any
 
 from .._system.background import spawn
 
-NEXT_ADDRESS_DELAY = 0.25  # before another address is tried concurrently
+NEXT_ADDRESS_DELAY = 0.25  # the delay before another address is tried concurrently
 
 
 async def dial(addresses: list[Any], new_socket: Callable[[int], socket.socket]) -> socket.socket:
-    """`addresses` are results of getaddrinfo, and `new_socket` takes an address family."""
+    """Return a connected socket. `addresses` are results of getaddrinfo, and `new_socket` takes an address family."""
     loop, untried = asyncio.get_running_loop(), deque(_alternating(addresses))
     connecting: dict[asyncio.Task[None], socket.socket] = {}
     failure: BaseException = OSError("the name has no address")
@@ -54,7 +54,7 @@ def _alternating(addresses: list[Any]) -> list[Any]:
 def _abandon(task: asyncio.Task[None], candidate: socket.socket) -> None:
     def close(_: object) -> None:
         if not task.cancelled():
-            task.exception()  # otherwise asyncio logs it
+            task.exception()  # otherwise asyncio logs the exception
         candidate.close()
 
     task.cancel()

@@ -1,4 +1,4 @@
-"""Runs calls on the schedule of _policy. It adds queueing, timers, cancellation, errors and events."""
+"""Runs calls on the schedule of policy.py, and adds queueing, timers, cancellation, errors and events."""
 
 import asyncio
 import copy
@@ -21,11 +21,11 @@ from .pool import Pool
 
 PLACES = 32  # calls in progress per lane
 PLACES_WHILE_SLOW = 128  # a slow disk commits many writes in the same time as a few
-WAIT_SLOT = 0.2  # how long a wait has a place, which spreads out a burst of them
+WAIT_SLOT = 0.2  # how long a wait keeps its place in the lane, which spreads out a burst of waits
 MAX_ATTEMPT = 16.0  # longer than a node takes to report an unknown outcome
 MAX_WAIT_ATTEMPT = 75.0  # longer than a node holds a waiting request
 MAX_OPEN_WAITING = 4  # attempts per wait
-MAX_LINGERING = 128  # attempts that outlast their granted waits, at a node that does not respond
+MAX_LINGERING = 128  # the most attempts that stay open after their waits were granted, at nodes that do not respond
 REFRESH_GRACE = 5.0
 
 
@@ -48,7 +48,7 @@ class Cluster:
 
     def __init__(self, endpoints: list[Pool], events: Events) -> None:
         self.endpoints = endpoints
-        self.routes: list[Pool] = []  # what the policy calls endpoints: one for each of their addresses
+        self.routes: list[Pool] = []  # one for each address of each endpoint; the policy calls these endpoints
         self.events = events
         self.health = Health(len(endpoints), random.Random().random)  # workers may all seed the global generator alike
         self.waits = 0
@@ -58,7 +58,7 @@ class Cluster:
         self._ordinary, self._waiting, self._polls, self._withdrawals = (Lane(self._places) for _ in range(4))
         self._unpaced = Lane(lambda: math.inf)
         self._lingering: dict[Attempt[Any], asyncio.TimerHandle] = {}
-        self._ids: dict[Pool, bytes] = {}  # of the cluster that each route last named
+        self._ids: dict[Pool, bytes] = {}  # the cluster ID that each route last reported
         self._conflicts: set[frozenset[bytes]] = set()
 
     async def send[T](
@@ -86,7 +86,7 @@ class Cluster:
             self.waits -= request.kind == "wait"
 
     def update_routes(self) -> None:
-        """Follow the latest lookups.
+        """Rebuild the routes from the latest name lookups.
 
         The first route of every endpoint comes before the second of any, because two addresses of a name are more
         likely than two endpoints to lead to the same node.
@@ -99,7 +99,11 @@ class Cluster:
         return self.routes[plan.endpoint % len(self.routes)]
 
     def _lane(self, request: Request[Any]) -> Lane:
-        """Batches limit the number of renewals and releases. A withdrawal repeats an acquire, so it is not batched."""
+        """Return the lane in which the request queues.
+
+        Renewals and releases need no limit, because batching keeps them few. A withdrawal repeats an acquire, so it is
+        not batched, and has a limited lane of its own.
+        """
         if request.kind in ("renewal", "release"):
             return self._withdrawals if request.key else self._unpaced
         return self._waiting if request.kind == "wait" else self._ordinary
@@ -158,7 +162,7 @@ class _Call[T]:
         self.open: dict[Attempt[T], Plan] = {}  # oldest first
         self.done: list[Attempt[T]] = []  # open attempts whose results are ready
         self.woken: asyncio.Future[None] | None = None
-        self.position = 0  # in the resource's queue, or 0 before the first wait-again
+        self.position = 0  # the position in the resource's queue, or 0 before the first wait-again response
         self.latest: HighwaterError | None = None
         self.best: HighwaterError | None = None  # the most informative error
 
@@ -210,7 +214,7 @@ class _Call[T]:
         raise self.explain()
 
     def lacks_files(self) -> bool:
-        """Hedges must leave file descriptors for renewals. Waits have their own share."""
+        """Report whether a hedge must wait, to leave file descriptors for renewals. Waits have their own share."""
         limited = bool(self.open) and self.request.kind not in ("renewal", "wait")
         return limited and self.lane.attempts >= 3 * self.cluster.max_places
 
@@ -245,7 +249,10 @@ class _Call[T]:
         self.lane.attempts += 1
 
     def max_wait(self, plan: Plan) -> float:
-        """Each attempt resets the waiter's deadline. If a refresh is certain to follow, that deadline is soon after it.
+        """Return the longest wait, in seconds, that an attempt may ask the node for.
+
+        Each attempt resets the waiter's deadline. If a refresh is certain to follow, the deadline is soon after that
+        refresh.
 
         A frozen process stays connected, so it would otherwise be granted the lease and block the queue for a TTL.
         """
@@ -258,7 +265,8 @@ class _Call[T]:
             self.position = max(failure.position, 1)
         else:
             self.latest = failure.error
-            if failure.error.problem or not (self.best and self.best.problem):  # a node's beats a network error
+            # A node's error is more informative than a network error.
+            if failure.error.problem or not (self.best and self.best.problem):
                 self.best = failure.error
         self.cluster.update_routes()
         self.schedule.failed(now(), plan, failure)
@@ -273,7 +281,7 @@ class _Call[T]:
         return Unavailable(str(best)) if isinstance(best, OutcomeUnknown) else best
 
     async def sleep(self, until: float) -> None:
-        """Return early if an attempt finishes, or is so old that no node can still respond to it."""
+        """Sleep until `until`, or until an attempt finishes or is so old that no node can still respond to it."""
         loop, oldest = asyncio.get_running_loop(), next(iter(self.open), None)
         expiry = self.open[oldest].sent + self.max_attempt if oldest else math.inf
         self.woken = loop.create_future()

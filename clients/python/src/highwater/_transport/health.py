@@ -6,13 +6,16 @@ from typing import Self
 
 SLOW_RESPONSE = 0.25  # the latency from which a response counts as slow
 FULL_BUDGET = 10  # how many retries and hedges can be in vain before they are throttled
-MEMORY = 30.0  # how long the latency and the budget are kept without news
+MEMORY = 30.0  # how long the latency and the budget are kept without an update
 PROBE_INTERVAL = 0.5  # how often a write is sent although it seems hopeless, to notice a recovery
 STALE_AFTER = 4.0  # how long an idle client still refuses writes because of its last sample
 
 
 class Health:
-    """It reads no clock: every `now` is in seconds since an arbitrary origin. `random` returns numbers in [0, 1)."""
+    """The preferred endpoint, the latency and the retry budget, which a client's calls share.
+
+    This class reads no clock: every `now` is in seconds since an arbitrary origin. `random` returns numbers in [0, 1).
+    """
 
     def __init__(self, endpoints: int, random: Callable[[], float]) -> None:
         # The endpoints that the user gave come first. The others are further addresses, perhaps of one load balancer.
@@ -20,12 +23,14 @@ class Health:
         self.endpoints = endpoints
         self.random = random
         self.preferred = 0  # the endpoint at which calls begin
-        self.latency = 0.0  # a recent peak
-        # Zero until a write that began after a slow response was slow too. An election does not cause that.
+        self.latency = 0.0  # a recent peak of the response time
+        # The latency of a lasting slowdown. It is zero until a write that began after a slow response was slow too,
+        # which an election does not cause.
         self.sustained = 0.0
         self.budget = FULL_BUDGET
         self._last_write = 0.0  # when an attempt of a write last began
-        self._last_probe = -math.inf  # the same for a hopeless write, until it or a later call is settled
+        # When a hopeless write last began. It is reset once that write or a later call is settled.
+        self._last_probe = -math.inf
         self._slow_since = math.inf  # when the current run of slow responses began or was rechecked
         self._sampled = 0.0
         self._charged = 0.0
@@ -39,7 +44,7 @@ class Health:
         return self
 
     def resize(self, endpoints: int) -> None:
-        """A call in progress may still name an endpoint that is gone."""
+        """Set the number of endpoints. A call in progress may still name an endpoint that is gone."""
         self.endpoints, self.preferred = endpoints, self.preferred % endpoints
 
     def avoid(self, endpoint: int) -> None:
@@ -47,7 +52,10 @@ class Health:
             self.preferred = (endpoint + 1) % self.endpoints
 
     def admit(self, now: float, queued: float, left: float) -> bool:
-        """Report whether a write is worth sending. It has spent `queued` in the client, and has `left` more."""
+        """Report whether a write is worth sending.
+
+        The write has waited `queued` seconds in the client, and has `left` seconds to finish.
+        """
         if left < min(queued, 2 * self.current(now).latency):
             return False
         if left < self.sustained and now - max(self._last_write, self._sampled) >= STALE_AFTER:
@@ -55,7 +63,10 @@ class Health:
         return left >= self.sustained or now - self._last_probe >= PROBE_INTERVAL
 
     def wrote(self, now: float, hopeless: bool) -> None:
-        """Record an attempt of a write. Only a hopeless one is a probe: another may be slow because it is large."""
+        """Record an attempt of a write.
+
+        Only a hopeless write counts as a probe, because any other write may be slow just because it is large.
+        """
         self._last_write = now
         if hopeless:
             self._last_probe = now

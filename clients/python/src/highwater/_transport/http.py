@@ -16,7 +16,8 @@ from .pool import Pool
 MAX_WAIT = 86400  # the API's limit; each attempt restarts it, so an unlimited wait keeps its position
 MAX_RETRY_AFTER = 86400
 
-# These refusals reflect every earlier attempt. Others can precede the lookup of the idempotency key.
+# These refusals take every earlier attempt into account. A node can send other refusals before it has looked up the
+# idempotency key.
 DECIDED = {
     "lease-held", "lease-lost", "not-held", "session-lost", "sequence-exists", "sequence-frozen",
     "idempotency-mismatch",
@@ -34,7 +35,7 @@ class Request[T]:
     decode: Callable[[Any, float], T]  # takes the response and the start of the attempt that received it
     key: str = ""  # the Idempotency-Key
     wait: float = 0
-    name: str = ""  # of the resource or sequence, for messages
+    name: str = ""  # the name of the resource or sequence, for messages
     began: float = field(default_factory=now)
     queues: bool = False  # whether the node is asked to wait; otherwise the wait only outlasts an outage
 
@@ -53,9 +54,10 @@ class Failure(Verdict):
 
 
 class Attempt[T]:
-    """Starts at once, and calls `on_done` when it has a result, unless it is cancelled first.
+    """One attempt at a request. It starts at once, and calls `on_done` with itself when done, unless it is cancelled.
 
-    It needs a task only to connect. A task per attempt would add three turns of the event loop to every request.
+    An attempt needs a task only to connect. A task per attempt would add three turns of the event loop to every
+    request.
     """
 
     def __init__(
@@ -122,7 +124,8 @@ class Attempt[T]:
         if code == "forbidden":
             return Failure("denied", error=error)
         if code == "outcome-unknown" or unavailable and problem.get("applied") != "no":
-            # Retry-After does not count: the node has lost its leader, and holds the next attempt until there is one.
+            # Retry-After does not count: the node has lost its leader, and holds the next attempt until a leader is
+            # elected.
             return Failure("unknown", error=error)
         outcome: Outcome = "busy" if code == "too-busy" else "unavailable" if unavailable else "rejected"
         return Failure(outcome, _bounded(problem.get("retry_after_ms", 0) / 1000) or retry_after(response), error=error)

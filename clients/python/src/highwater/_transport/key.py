@@ -43,7 +43,7 @@ class Key:
         self._value = key[1]
 
     def current(self) -> str:
-        """Return the key, or "". While its file is unreadable, empty or invalid, that is the previous one."""
+        """Return the key, or "" for none. While the file is unreadable, empty or invalid, return the previous key."""
         read_at = self._read_at
         if self.path and (read_at is None or not 0 <= now() - read_at < MAX_AGE):
             self._read_at = now()

@@ -9,13 +9,13 @@ class Lane:
     """Gives places to calls in order of arrival. The number of places can change."""
 
     def __init__(self, places: Callable[[], float]) -> None:
-        self.attempts = 0  # that its calls have open
+        self.attempts = 0  # the number of attempts that the lane's calls have open
         self._places = places
         self._active: set[Hashable] = set()
         self._queue: OrderedDict[Hashable, asyncio.Future[None]] = OrderedDict()
 
     async def enter(self, call: Hashable, timeout: float) -> float:
-        """Wait for a place, and return how long that took, or `timeout`. Call leave however this ends."""
+        """Wait for a place, and return how long that took, or `timeout`. Always call leave afterwards."""
         if not self._queue and len(self._active) < self._places():
             self._active.add(call)
             return 0
@@ -25,7 +25,7 @@ class Lane:
         return loop.time() - began if placed else timeout
 
     def leave(self, call: Hashable) -> None:
-        """It may be called twice."""
+        """Give up the call's place, or its position in the queue. Calling this twice is harmless."""
         self._active.discard(call)
         self._queue.pop(call, None)
         while self._queue and len(self._active) < self._places():

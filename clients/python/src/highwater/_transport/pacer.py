@@ -14,7 +14,7 @@ class Pacer:
     """
 
     def __init__(self) -> None:
-        self._started = 0  # in this turn
+        self._started = 0  # the attempts that have started in this turn
         self._continuing: OrderedDict[Callable[[], None], None] = OrderedDict()
         self._fresh: OrderedDict[Callable[[], None], None] = OrderedDict()
 

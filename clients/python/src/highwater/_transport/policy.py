@@ -10,10 +10,11 @@ from typing import Literal
 
 from .health import Health
 
-HEDGE_DELAY = 0.5  # the usual time after which a silent attempt stays open while another goes to the next endpoint
+# The usual time after which a silent attempt is hedged: it stays open while another attempt goes to the next endpoint.
+HEDGE_DELAY = 0.5
 MIN_DELAY = 0.1  # the least to which a short timeout reduces a delay
 LONG_HEDGE_DELAY, MAX_HEDGE_DELAY = 4.0, 8.0
-MIN_BACKOFF, MAX_BACKOFF = 0.025, 1.0  # after a round of endpoints; the first round has none
+MIN_BACKOFF, MAX_BACKOFF = 0.025, 1.0  # the pause after each round of endpoints but the first
 # A call with less than SHORT_TIMEOUT cannot afford the Retry-After that nodes send during a failover.
 SHORT_TIMEOUT, NODE_RETRY_AFTER = 4.0, 1.0
 BRIEF_RETRY_AFTER = 4.0  # short enough for a waiter to keep its place, and for a release to be tried again
@@ -25,9 +26,9 @@ Kind = Literal["read", "write", "wait", "renewal", "release"]  # withdrawing an 
 Outcome = Literal[
     "decided",  # the cluster's state refuses the call, which settles all of its attempts
     "rejected",  # another attempt would be rejected too
-    "denied",  # likewise, because the API key lacks a permission
+    "denied",  # like "rejected", because the API key lacks a permission
     "key-unknown",  # a 401, although another node may accept the key
-    "key-refused",  # likewise for a key from a file, which may since have been replaced
+    "key-refused",  # like "key-unknown", for a key from a file, which may since have been replaced
     "busy",  # a limit of the node or of the cluster is reached
     "unavailable",  # another attempt may succeed
     "unknown",  # the attempt may have been applied, or may yet be
@@ -41,23 +42,27 @@ class Verdict:
 
     outcome: Outcome
     retry_after: float = 0
-    position: int = 0  # if queued
+    position: int = 0  # the position in the queue, if the outcome is "queued"
 
 
 @dataclass(eq=False)
 class Plan:
     """One attempt."""
 
-    number: int  # from 1
+    number: int  # counted from 1
     endpoint: int
     sent: float
-    retry: bool = False  # it follows a failure or silence, unlike a first attempt or a refresh
-    hedge: bool = False  # it follows silence
-    reconnect: bool = False  # behind a TCP balancer, the idle connections may all lead to a failed node
+    retry: bool = False  # the attempt follows a failure or silence, unlike a first attempt or a refresh
+    hedge: bool = False  # the attempt follows silence
+    reconnect: bool = False  # prefer a new connection: behind a TCP balancer, the idle ones may lead to a failed node
 
 
 def refresh_interval(waiters: int) -> float:
-    """A wait is repeated because a frozen node looks like a long wait. Each refresh is a write, so many are slower."""
+    """Return the time between the refreshes of a wait.
+
+    A wait is repeated because a frozen node looks like a long wait. Each refresh is a write, so the interval grows with
+    the number of waiters.
+    """
     return min(max(0.005 * waiters, 1), 30)
 
 
@@ -73,7 +78,7 @@ class Schedule:
     """
 
     def __init__(self, health: Health, now: float, kind: Kind, timeout: float, patience: float = 0) -> None:
-        self.waiters = 0  # the client's waits at the cluster; the driver keeps it current
+        self.waiters = 0  # the number of the client's waits at the cluster; the driver keeps it current
         self.due = now  # when the next attempt starts, or math.inf
         self.ended_in_doubt = False  # an attempt that has ended may have been applied
         self.refused = False  # the call ends with its latest failure, whatever other attempts do
@@ -85,15 +90,15 @@ class Schedule:
         self._newest = Plan(0, health.preferred, now)
         self._open: list[Plan] = []
         self._fail_over = False  # the next attempt goes to the next endpoint
-        self._avoided = False  # the call has steered others away from an endpoint
-        # These restart when a node confirms that the wait is queued.
+        self._avoided = False  # the call has steered other calls away from an endpoint
+        # The fields below are reset when a node confirms that the wait is queued.
         self._since = now
         self._failovers = 0
         self._refusals = 0  # busy responses and 401s
         self._refusers: set[int] = set()  # the endpoints that have sent a 401
         self._old_key_until = 0  # the last attempt that began before the first 401
         self._backoff = 0.0
-        self._retry_after = 0.0  # the longest of this round
+        self._retry_after = 0.0  # the longest Retry-After of this round
         self._brief = False  # a failure of this round asked for at most BRIEF_RETRY_AFTER
 
     @property
@@ -226,7 +231,10 @@ class Schedule:
             self.due = math.inf
 
     def _refresh_in(self, now: float, delay: float) -> None:
-        """Repeat a wait at the same node. Unless that is frozen, the previous attempt then returns queued."""
+        """Schedule a repeat of the wait at the same node.
+
+        Unless that node is frozen, the previous attempt then returns with the outcome "queued".
+        """
         self.due, self._fail_over = now + delay, False
         self._since, self._failovers, self._refusals, self._backoff, self._retry_after = self.due, 0, 0, 0, 0
         self._old_key_until, self._brief = 0, False

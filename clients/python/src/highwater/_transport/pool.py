@@ -29,7 +29,7 @@ IDLE_TIMEOUT = 5.0  # an older connection may have been dropped silently on the 
 CONNECT_TIMEOUT = 5.0
 MAX_HEADS = 128  # cached request heads per endpoint
 FALLBACK_DELAY = 0.1  # before a doubtful connection is used instead of one that is still being opened
-RESERVE = 2  # file descriptors per endpoint
+RESERVE = 2  # the file descriptors per endpoint that are kept for urgent requests
 
 
 class Pool:
@@ -37,7 +37,7 @@ class Pool:
         url = urlsplit(base)
         self.base = base
         self._slot = slot
-        self._siblings: list[Pool] = []  # for the later slots, if this is the first
+        self._siblings: list[Pool] = []  # the pools of the later address slots, if this pool has the first
         self._tls = tls if url.scheme == "https" else None
         self._host = ascii_host(url.hostname or "")
         self._port = url.port or (443 if self._tls else 80)
@@ -45,9 +45,10 @@ class Pool:
         self._prefix = quote(url.path, safe="/%!$&'()*+,;=:")
         self.api_key = api_key
         self._headers = [(b"Host", authority.encode()), (b"Content-Type", b"application/json")]
-        # h11 validates every header of a new head. Those of renewals and releases have no key, so they repeat.
+        # h11 validates every header of a new head. The heads of renewals and releases have no idempotency key, so they
+        # repeat, and can be cached.
         self._cached_head = functools.lru_cache(MAX_HEADS)(self._new_head)
-        # By urgency, oldest first, each with its time of last use.
+        # The idle connections by urgency, oldest first, each with its time of last use.
         self._idle: dict[bool, deque[tuple[Connection, float]]] = {False: deque(), True: deque()}
         self._max_idle = min(MAX_IDLE, share_of_files(32))
         self._doubted = 0.0
@@ -57,7 +58,7 @@ class Pool:
         self._closed = False
 
     def head(self, method: str, path: str, key: str, length: int) -> h11.Request:
-        """`path` is already percent-encoded, and `key` is the Idempotency-Key, if any."""
+        """Return a request's head. `path` is already percent-encoded, and `key` is the Idempotency-Key, if any."""
         if key:
             return self._new_head(method, path, key, length, self.api_key.current())
         return self._cached_head(method, path, key, length, self.api_key.current())
@@ -73,7 +74,7 @@ class Pool:
         return h11.Request(method=method, target=self._prefix + path, headers=headers)
 
     def prepare(self) -> None:
-        """Get what a failover to this endpoint needs, while the resolver and the process can still provide it."""
+        """Reserve file descriptors and resolve the name now, because either may fail at the time of a failover."""
         self._fill_reserve()
         resolver.name(self._host, self._port).refresh()
 
@@ -106,18 +107,18 @@ class Pool:
             idle.popleft()[0].close()
 
     def doubt_idle(self) -> None:
-        """Prefer new connections from now on. The idle ones are kept until one could be opened."""
+        """Prefer new connections from now on. The idle connections are kept until a new connection has been opened."""
         self._doubted = now()
 
     def tried(self, connection: Connection, works: bool) -> None:
-        """Note whether a new connection got a response. In TLS 1.3, only that shows that our certificate is valid."""
+        """Note whether a new connection got a response. In TLS 1.3, only a response proves our certificate valid."""
         if self._tls and works:
             self._close_doubtful(connection.urgent)
         elif self._tls:
             self._old_will_do_until = now() + IDLE_TIMEOUT
 
     async def connect(self, urgent: bool) -> Connection:
-        """Open a connection. If that fails or is slow, an idle one will do, however old."""
+        """Open a connection. If opening fails or is slow, return an idle connection instead, however old."""
         opening, connection = background.spawn(self._open(urgent)), None
         self._opening.add(opening)
         opening.add_done_callback(self._opening.discard)

@@ -33,7 +33,8 @@ class Name:
     async def addresses(self, slot: int) -> list[Any]:
         """Return the slot's address, and then the others to try if it does not accept a connection.
 
-        Those go backwards, so that the next slot, which a failover uses, does not lead to the same node.
+        The others are in descending order, so that the next slot, which a failover uses, does not lead to the same
+        node.
         """
         lookup = self.refresh()
         if not self._addresses:
@@ -45,7 +46,10 @@ class Name:
         return [known[(slot - i) % len(known)] for i in range(len(known))]
 
     def refresh(self) -> asyncio.Future[Exception | None]:
-        """Resolve on a new thread. An executor stops with the main thread, and uses greenlets if patched."""
+        """Start a lookup, unless one is running or recent, and return the latest lookup.
+
+        The lookup runs on a new thread, because an executor stops with the main thread, and uses greenlets if patched.
+        """
         if self._lookup is None or self._lookup.done() and native.now() >= self._started + MIN_INTERVAL:
             self._lookup, self._started = self._loop.create_future(), native.now()
             if not self._numeric:
@@ -86,7 +90,7 @@ _names: dict[tuple[int, str, int], Name] = {}  # by process, host and port
 
 
 def name(host: str, port: int) -> Name:
-    """Call it on the background thread. All clients share the results."""
+    """Return the lookups of a host and port, which all clients share. Call this on the background thread."""
     key = os.getpid(), host, port
     if key not in _names:
         _names[key] = Name(host, port)

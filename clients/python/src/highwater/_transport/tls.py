@@ -1,4 +1,4 @@
-"""TLS settings that follow their files."""
+"""TLS settings that are reloaded when their files change."""
 
 import contextlib
 import os
@@ -39,7 +39,8 @@ class TLS:
             self._last_read = text
             with contextlib.suppress(OSError, ValueError):
                 self._bundle = _verified(text)
-                # ssl loads a pair only from files. While those are invalid, this context stays, and can only gain CAs.
+                # Module ssl loads a certificate and key only from files. While those files are invalid, this context
+                # stays in use, and can only gain CAs.
                 self._context.load_verify_locations(cadata=text)
         if (contents := self._contents()) != self._loaded and None not in contents:
             with contextlib.suppress(OSError):
@@ -67,7 +68,7 @@ def _path(file: File | None, variable: str) -> Path | None:
 
 
 def _read(path: Path) -> str:
-    return path.read_text("ascii", "ignore")  # which drops the byte order marks of concatenated files
+    return path.read_text("ascii", "ignore")  # "ignore" drops the byte order marks of concatenated files
 
 
 def _read_again(path: Path | None) -> str | None:

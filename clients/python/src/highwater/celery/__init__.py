@@ -28,8 +28,8 @@ class LeasedTask(Task):
     """A task that runs at least once for each job, and for one job at a time on each resource.
 
     A job that has not started goes back to its queue for as long as it cannot have its lease. Once it has started, its
-    own error fails it, and a lost lease repeats it up to `max_crashes`. Neither return counts toward `max_retries`.
-    Give the attributes to `app.task`, or set them in a subclass.
+    own error fails it, and a lost lease repeats it up to `max_crashes`. Neither a postponement nor a repeat counts
+    toward `max_retries`. Give the attributes to `app.task`, or set them in a subclass.
     """
 
     resource: str | Callable[..., str]
@@ -68,17 +68,17 @@ class LeasedTask(Task):
         return _Signature.of(super().signature(*args, **kwargs))
 
     def delay_on_commit(self, *args: Any, **kwargs: Any) -> None:
-        """As in Celery's `DjangoTask`, which this class replaces."""
+        """Send a job when Django's transaction commits, as in Celery's `DjangoTask`, which this class replaces."""
         self.apply_async_on_commit(args, kwargs)
 
     def apply_async_on_commit(self, *args: Any, **kwargs: Any) -> None:
-        """As in Celery's `DjangoTask`, which this class replaces."""
+        """Call `apply_async` when Django's transaction commits, as in Celery's `DjangoTask`."""
         from django.db import transaction
 
         transaction.on_commit(functools.partial(self.apply_async, *args, **kwargs))
 
     def retry(self, args: Any = None, kwargs: Any = None, exc: Any = None, *more: Any, **options: Any) -> Any:
-        """As in Celery, except that an error from a lost lease spends no retry, also under `autoretry_for`."""
+        """Retry as in Celery. An error from a lost lease uses up no retry, even under `autoretry_for`."""
         job = getattr(self.request, "highwater_job", None)
         if job and exc and job.run.is_loss(exc):
             raise exc

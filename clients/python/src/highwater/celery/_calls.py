@@ -19,13 +19,13 @@ _NAMED = Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY
 
 
 def signature_of(function: Callable[..., Any]) -> inspect.Signature:
-    """An annotation can name a type that is imported only for type checkers."""
+    """Return a function's signature, even if an annotation names a type that is imported only for type checkers."""
     return inspect.signature(function, annotation_format=Format.FORWARDREF)
 
 
 def check_resource(task: Any) -> None:
     """Refuse a resource that would fail every job."""
-    if isinstance(inspect.getattr_static(task, "resource", None), property):  # it may need a job
+    if isinstance(inspect.getattr_static(task, "resource", None), property):  # a property may need a running job
         return
     given, signature = _given(task), signature_of(task.run)
     expected = f"the arguments of {task.name}, which are ({', '.join(signature.parameters)})"
@@ -60,7 +60,7 @@ def fingerprint(task: Any, call: BoundArguments) -> str:
     def encodable(name: str, value: object) -> object:
         try:
             dumps(value)  # type: ignore[no-untyped-call]
-        except TypeError:  # JSON cannot have brought this value, so it is a default, or was pickled
+        except TypeError:  # the value cannot have arrived as JSON, so it is a default, or was pickled
             is_default = value is call.signature.parameters[name].default
             return {"highwater_object": None if is_default else pickle.dumps(value).hex()}
         return value
@@ -70,7 +70,10 @@ def fingerprint(task: Any, call: BoundArguments) -> str:
 
 
 def _given(task: Any) -> Any:
-    """app.task puts its options in a class, which would make a function a method."""
+    """Return the task's `resource` option.
+
+    app.task puts its options in a class, which would turn a function into a method.
+    """
     options = vars(type(task))
     if options.get("_decorated") and inspect.isfunction(options.get("resource")):
         return options["resource"]
@@ -85,7 +88,11 @@ def _fields(template: str) -> list[str]:
 
 
 def _passed(function: Callable[..., str], call: BoundArguments) -> tuple[tuple[Any, ...], dict[str, Any]]:
-    """A function that uses the task's names gets the arguments that it names. Any other is called as the task is."""
+    """Return the arguments for a resource function.
+
+    A function that uses the task's parameter names gets the arguments that it names. Any other function gets the same
+    arguments as the task.
+    """
     named = {k: v for k, v in call.arguments.items() if call.signature.parameters[k].kind not in _VARIADIC}
     passed: dict[str, Any] = {}
     for name, parameter in signature_of(function).parameters.items():

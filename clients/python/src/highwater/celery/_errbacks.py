@@ -1,7 +1,7 @@
 """An errback that Celery calls directly, and whose errors it only logs. If it cannot run now, it is sent as a job.
 
-It cannot wait instead. At a hard time limit, Celery calls it in the worker's main process, and only afterwards kills
-the job, which may hold the same resource.
+The errback cannot wait for its lease instead. At a hard time limit, Celery calls it in the worker's main process, and
+only afterwards kills the job, which may hold the same resource.
 """
 
 import copy
@@ -14,18 +14,19 @@ from celery.app.task import Context
 
 from ._runs import Run
 
-_HEADER = "highwater_errback"  # the message's first two arguments stand for a request and an exception
+# Marks a message whose first two arguments are a serialized request and exception.
+_HEADER = "highwater_errback"
 
 
 @dataclass
 class Errback:
     signature: Any
-    request: Any  # of the job that has failed
+    request: Any  # the request of the job that has failed
     error: BaseException
     traceback: Any
 
     def run(self, task: Any, resource: str, work: Callable[[], Any]) -> Any:
-        args, kwargs = copy.deepcopy((self.signature.args, self.signature.kwargs))  # a run can change them
+        args, kwargs = copy.deepcopy((self.signature.args, self.signature.kwargs))  # a run can change the arguments
         run = Run(task, resource)
         try:
             with run.hold(wait=0):
@@ -49,7 +50,8 @@ class Errback:
 def of_call(task: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Errback | None:
     """Return the errback that a direct call runs.
 
-    An immutable signature gets nothing of the failure, so only the stack tells Celery's call from the application's.
+    An immutable signature receives no arguments about the failure, so only the stack tells Celery's call from the
+    application's.
     """
     for frame, _ in traceback.walk_stack(None):
         if frame.f_code.co_name == "_call_task_errbacks":

@@ -1,7 +1,7 @@
 """Sends a job again as the bytes that the worker has received.
 
-Celery's own way builds a new message from the request. That has the arguments as a run has left them, and the task's
-default for each option that a request lacks, such as the serializer and the queue.
+Celery's own way builds a new message from the request. Such a message has the arguments as a run has left them, and the
+task's default for each option that a request lacks, such as the serializer and the queue.
 """
 
 import copy
@@ -20,9 +20,10 @@ from kombu.transport.native_delayed_delivery import MAX_LEVEL, calculate_routing
 
 from .._errors import BadRequest
 
-# A broker writes these about one delivery. RabbitMQ drops a delayed message whose x-death suggests a cycle.
+# A broker writes these headers about one delivery. RabbitMQ drops a delayed message whose x-death suggests a cycle.
 _DELIVERY_HEADERS = re.compile(r"x-(first-|last-)?death.*|x-delivery-count|x-acquired-count|redelivered")
-# The transport writes the first four. SQS would take the new message for a duplicate, and would delay it further.
+# The transport writes the first four properties. With the last two, SQS would take the new message for a duplicate, and
+# would delay it further.
 _DELIVERY_PROPERTIES = {
     "application_headers", "body_encoding", "delivery_info", "delivery_tag", "MessageDeduplicationId", "DelaySeconds",
 }
@@ -38,7 +39,7 @@ class Message:
     routing_key: str
 
     def send(self, app: Any, headers: Mapping[str, Any], countdown: float | None) -> None:
-        """Add the headers, and publish. If the broker does not take the new message, it keeps the old one."""
+        """Add the headers, and publish. If the broker does not take the new message, the old message is requeued."""
         headers = {k: v for k, v in self.headers.items() if not _DELIVERY_HEADERS.fullmatch(k)} | dict(headers)
         options: dict[str, Any] = {"priority": None} | self.properties | {
             "exchange": self.exchange, "routing_key": self.routing_key, "declare": self._queues(app),
@@ -58,7 +59,7 @@ class Message:
                 countdown = max(countdown, 1)  # the least that native delayed delivery takes
                 options["exchange"], options["routing_key"] = self._delayed_route(app, int(countdown))
             if options["exchange"] == self.exchange and _is_one_fanout(options["declare"]):
-                # The exchange would give the other queues a further copy, and each of those could be postponed too.
+                # The exchange would give the other queues a further copy, and each copy could be postponed too.
                 options["exchange"], options["routing_key"] = "", options["declare"][0].name
         if countdown:
             headers["eta"] = (datetime.now(UTC) + timedelta(seconds=countdown)).isoformat()
@@ -79,8 +80,9 @@ class Message:
     def _delayed_route(self, app: Any, seconds: int) -> tuple[str, str]:
         """Return the exchange and key of native delayed delivery, if that leads to the message's queue and no other.
 
-        A worker of quorum queues prefetches no further message in place of one whose ETA it awaits, so RabbitMQ should
-        keep the message meanwhile. Celery binds each queue to that route by the end of its key, whatever its exchange.
+        A worker of quorum queues prefetches no further message in place of a message whose ETA it awaits, so RabbitMQ
+        should keep the message meanwhile. Celery binds each queue to that route by the end of its key, whatever its
+        exchange.
         """
         if self.routing_key and detect_quorum_queues(app, "amqp")[0]:
             key = calculate_routing_key(seconds, _DELAY_IN_A_KEY.sub("", self.routing_key))
@@ -104,17 +106,18 @@ def _matches(topic: str, key: str) -> bool:
 
 
 class _Properties(dict[str, Any]):
-    """Takes a message to the pool's process. Celery would treat a new field of the request as a header."""
+    """Carries a message to the pool's process. Celery would treat a new field of the request as a header."""
 
     message: Message
 
 
 def keep(request: Any) -> None:
-    """Attach its message to a request that the worker has just received."""
+    """Attach the raw message to a request that the worker has just received."""
     received, route = request.message, request.delivery_info
     properties = {k: v for k, v in received.properties.items() if k not in _DELIVERY_PROPERTIES}
     properties |= {"content_type": received.content_type, "content_encoding": received.content_encoding}
-    headers, properties = copy.deepcopy((received.headers, properties))  # a run can change the request's
+    # A run can change the request's headers and properties.
+    headers, properties = copy.deepcopy((received.headers, properties))
     request.request_dict["properties"] = carrier = _Properties(received.properties)
     carrier.message = Message(
         received.body, headers, properties, route["exchange"] or "", route["routing_key"],

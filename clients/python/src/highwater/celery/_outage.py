@@ -19,7 +19,7 @@ class Outage:
         self._probe: threading.Thread | None = None
 
     def suspect(self, client: Client, resource: str) -> None:
-        """A seal's timeout looks the same, but then the probe succeeds at once."""
+        """Assume an outage, and start a probe. A seal's timeout looks like an outage, but the probe then succeeds."""
         self._until = time.monotonic() + _MEMORY
         self.continues(client, resource)
 

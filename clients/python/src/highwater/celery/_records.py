@@ -1,4 +1,7 @@
-"""The leases that record a run or mark one, and that nobody holds. The console and the commands show their texts."""
+"""The leases that serve as records or markers of a run. The console and the commands show their texts.
+
+Nobody holds these leases.
+"""
 
 from typing import Any, NamedTuple
 
@@ -6,7 +9,7 @@ from typing import Any, NamedTuple
 class Kind(NamedTuple):
     label: str
     purpose: str  # what the lease does while it exists
-    removal: str  # what revoking it does
+    removal: str  # what revoking the lease does
 
     def metadata(self, job: str, **fields: int) -> dict[str, Any]:
         """Return the metadata of such a lease, which belongs to the resource `job`."""

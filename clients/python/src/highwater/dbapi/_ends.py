@@ -31,7 +31,10 @@ def _before_each_call(driver: Any, method: str, hook: Callable[..., None]) -> It
 
 @contextmanager
 def on_mysql(driver: Any, guard: Guard) -> Iterator[None]:
-    """After a commit, the server does not show which transaction that committed."""
+    """Tell the guard of the block's commits and statements before they run.
+
+    After a commit, the server does not show which transaction was committed.
+    """
     with _before_each_call(driver, "commit", lambda: complete(guard.before_commit())):
         with (_on_connector if drivers.is_connector(driver) else _on_mysqldb)(driver, guard):
             yield
@@ -39,7 +42,7 @@ def on_mysql(driver: Any, guard: Guard) -> Iterator[None]:
 
 @contextmanager
 def _on_mysqldb(driver: Any, guard: Guard) -> Iterator[None]:
-    """In mysqlclient and PyMySQL, every statement passes through `query`."""
+    """Check each statement of mysqlclient and PyMySQL, in which every statement passes through `query`."""
     session = driver.thread_id()  # no round trip
 
     def check(sql: str = "", *_args: object, **_kwargs: object) -> None:
@@ -56,7 +59,10 @@ def _on_mysqldb(driver: Any, guard: Guard) -> Iterator[None]:
 
 @contextmanager
 def _on_connector(driver: Any, guard: Guard) -> Iterator[None]:
-    """The connectors have no method through which every statement passes, so the reconnection itself is refused."""
+    """Refuse a reconnection of MariaDB's or MySQL's connector.
+
+    The connectors have no method through which every statement passes, so the session cannot be checked there.
+    """
     def refuse(*_args: object, **_kwargs: object) -> None:
         raise OutcomeUnknown(
             "the driver would reconnect inside the fenced block, and the new session would have no token; ping or "
@@ -77,7 +83,10 @@ def _on_connector(driver: Any, guard: Guard) -> Iterator[None]:
 
 @contextmanager
 def without_auto_reconnect(driver: Any) -> Iterator[None]:
-    """MariaDB's connector would run the statement after an ignored error in a new session, which has no token."""
+    """Turn off the automatic reconnection of MariaDB's connector.
+
+    After an ignored error, the connector would run the next statement in a new session, which has no token.
+    """
     was_on, driver.auto_reconnect = driver.auto_reconnect, False
     try:
         yield
@@ -87,7 +96,10 @@ def without_auto_reconnect(driver: Any) -> Iterator[None]:
 
 
 def on_psycopg(driver: Any, block: Block) -> AbstractContextManager[None]:
-    """Every operation passes through `wait`, including the one that begins another transaction."""
+    """Notice if the block ends its transaction on psycopg 3.
+
+    Every operation passes through `wait`, including the operation that begins another transaction.
+    """
     def check(*_args: object, **_kwargs: object) -> None:
         block.committed_inside |= driver.pgconn.transaction_status == _IDLE
 
@@ -97,7 +109,10 @@ def on_psycopg(driver: Any, block: Block) -> AbstractContextManager[None]:
 
 @contextmanager
 def on_psycopg2(driver: Any, block: Block) -> Iterator[None]:
-    """A named cursor costs nothing until it is used. After commit() or rollback(), the driver itself refuses it."""
+    """Notice if the block ends its transaction on psycopg2, and a later transaction is aborted.
+
+    A named cursor costs nothing until it is used. After commit() or rollback(), the driver itself refuses the cursor.
+    """
     cursor = None
     with suppress(TypeError):  # a subclass's method may take no name
         cursor = driver.cursor("highwater_block")

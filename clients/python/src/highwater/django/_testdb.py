@@ -25,7 +25,7 @@ def is_test_database(connection: Any) -> bool:
 
 
 def withdraw_tokens(connection: Any) -> None:
-    """A token can last until the transaction ends, which in a TestCase is the end of the test."""
+    """Withdraw the tokens, which could last until the transaction ends. In a TestCase, that is the end of the test."""
     if connection.needs_rollback:
         return
     if connection.vendor == "mysql":
@@ -47,7 +47,7 @@ def suspended(connection: Any, forget_marks: bool = False) -> Iterator[None]:
         with connection.execute_wrapper(watch):
             yield
     except BaseException:
-        if connection.vendor == "mysql" and not connection.needs_rollback:  # its variable outlasts a savepoint
+        if connection.vendor == "mysql" and not connection.needs_rollback:  # the guard's variable outlasts a savepoint
             suspension.end()
         raise
     if not connection.needs_rollback:

@@ -33,8 +33,8 @@ def watching(target: Any, connection: Any, block: Block) -> Iterator[None]:
         block.committed_inside |= commits_on_mysql(sql)
 
     def connection_commits(used: Any) -> None:
-        if not root.is_active or used.dialect.name == "sqlite":  # whose guard would make the commit fail
-            used.connection.rollback()  # after a failed commit, SQLAlchemy assumes that the database has done so
+        if not root.is_active or used.dialect.name == "sqlite":  # SQLite's guard would make the commit fail
+            used.connection.rollback()  # after a failed commit, SQLAlchemy assumes that the database has rolled back
             raise ended_inside(block.committed_inside)
         block.committed_inside = True
 
@@ -47,7 +47,7 @@ def watching(target: Any, connection: Any, block: Block) -> Iterator[None]:
             raise ended_inside(block.committed_inside)
 
     def session_committed(_: object) -> None:
-        block.committed_inside |= not outer.is_active  # or else it was a savepoint
+        block.committed_inside |= not outer.is_active  # otherwise only a savepoint was committed
 
     with ExitStack() as listeners:
         watch(connection)

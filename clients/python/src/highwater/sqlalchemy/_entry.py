@@ -1,6 +1,6 @@
 """What a block or a seal requires of the Session or Connection that it starts on.
 
-SQLAlchemy keeps no record of what the application has read, and little of who began a transaction. Recording that would
+SQLAlchemy keeps no record of what the application has read, and little of who began a transaction. Recording both would
 mean changing its classes, and then guessing what the application meant. So these functions refuse where it is unclear.
 """
 
@@ -18,7 +18,10 @@ from .._sql.guard import just_before
 
 
 def require_no_objects(target: Any, sealing: bool) -> None:
-    """An object that has expired is allowed, because the block loads it again."""
+    """Refuse a Session that holds loaded or pending objects.
+
+    An expired object is allowed, because the block loads it again.
+    """
     if not isinstance(target, Session):
         return
     loaded = [state.obj() for state in target.identity_map.all_states() if _has_values(state)]
@@ -55,7 +58,8 @@ def is_explicit(target: Any, sealing: bool = False) -> bool:
     if _is_managed(target):
         return True
     if isinstance(target, Session):
-        if transaction.origin is orm.SessionTransactionOrigin.AUTOBEGIN:  # it is also BEGIN if a savepoint began it
+        # The origin is BEGIN even if a savepoint began the transaction.
+        if transaction.origin is orm.SessionTransactionOrigin.AUTOBEGIN:
             return False
     elif lender := _lender(target):
         return is_explicit(lender, sealing)
@@ -74,7 +78,7 @@ def committed_by(target: Any) -> set[Any]:
         return {target} if target.in_transaction() else set()
     joined = private.joined_connections(outer).values() if (outer := target.get_transaction()) else ()
     found = {each for each, own, commits, _ in joined if commits and own is each.get_transaction()}
-    if target.join_transaction_mode == "control_fully":  # even those that it has not used yet
+    if target.join_transaction_mode == "control_fully":  # the session also commits the binds that it has not used yet
         binds = target.bind, *private.table_binds(target)
         found |= {each for each in binds if isinstance(each, Connection) and each.in_transaction()}
     return found

@@ -18,13 +18,16 @@ _failed: WeakSet[Any] = WeakSet()  # the transactions and savepoints of failed b
 
 
 def require_none_left(target: Any) -> None:
-    """Refuse what a failed block could not end. It would pass for the application's, and nobody would commit it."""
+    """Refuse a transaction or savepoint that a failed block could not end.
+
+    It would be mistaken for the application's own, and nobody would commit it.
+    """
     if target.get_transaction() in _failed or target.get_nested_transaction() in _failed:
         raise left_behind()
 
 
 class Rollback:
-    _connection: Any = None  # until the block has one
+    _connection: Any = None  # None until the block has a connection
 
     def __init__(self, block: Block) -> None:
         self._block = block
@@ -35,7 +38,7 @@ class Rollback:
 
     def run(self, transaction: Any) -> None:
         """Roll back a transaction or a savepoint of SQLAlchemy, which can be None."""
-        with ExitStack() as steps:  # which run in reverse order, even after an interruption
+        with ExitStack() as steps:  # the steps run in reverse order, even after an interruption
             if transaction:
                 _failed.add(transaction)
                 steps.callback(self._roll_back, transaction)
@@ -55,15 +58,16 @@ class Rollback:
                     self._block.abandon(self._connection.invalidate)
 
     async def _roll_back_driver(self) -> None:
-        """Precede SQLAlchemy's own rollback.
+        """Roll back the driver's connection, before SQLAlchemy's own rollback.
 
-        That sends nothing after a failed commit. And once a Session reports a failure, its connection is in the pool.
+        SQLAlchemy's rollback sends nothing after a failed commit. And once a Session reports a failure, its connection
+        is already in the pool.
         """
         if not (self._has_connection() and self._is_own):
             return
         async with closing_on_failure(self._block, self._guard, self._connection.invalidate):
             self._connection.connection.rollback()
-        if drivers.is_closed(self._guard.origin.driver):  # which SQLAlchemy has not seen
+        if drivers.is_closed(self._guard.origin.driver):  # SQLAlchemy has not noticed that it is closed
             self._connection.invalidate()
 
 

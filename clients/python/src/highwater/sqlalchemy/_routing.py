@@ -13,20 +13,20 @@ from .._sql import private
 
 _ANY_WRITE = Table("fenced", MetaData()).update()
 _REMEDY = "open a Session on the engine of the guarded table for this block"
-_guarded: WeakSet[Any] = WeakSet()  # engines
+_guarded: WeakSet[Any] = WeakSet()  # the engines that are known to have a guard
 
 
 def writer(session: Any, has_guard: Callable[[Any], bool]) -> Any:
-    """Return the bind to present tokens on: the default, unless only another one has a guard."""
+    """Return the bind to present tokens on: the default bind, unless only another bind has a guard."""
     if type(session).get_bind is Session.get_bind and not private.table_binds(session) and session.bind:
         return session.bind
     default, binds = [], private.table_binds(session)
-    with suppress(Exception):  # it has no default
+    with suppress(Exception):  # the session has no default bind
         default.append(_route(session, session.get_bind, None))
     if default and default[0].engine in _guarded:
         return default[0]
     for mapper in (mapper for registry in private.mapper_registries(mapperlib)() for mapper in registry.mappers):
-        with suppress(Exception):  # it is not this session's
+        with suppress(Exception):  # the session has no bind for this mapper
             binds.append(_route(session, session.get_bind, mapper))
     binds = list(dict.fromkeys(default + binds))
     if len(binds) > 1:
@@ -46,7 +46,10 @@ def writer(session: Any, has_guard: Callable[[Any], bool]) -> Any:
 
 
 def _probe(session: Any, bind: Any, has_guard: Callable[[Any], bool]) -> bool:
-    """The query can take a snapshot, which MariaDB and MySQL cannot replace in a two-phase transaction."""
+    """Report whether the bind has a guard, using a separate connection for a two-phase session.
+
+    The query can take a snapshot, which MariaDB and MySQL cannot replace in a two-phase transaction.
+    """
     if session.twophase and bind is bind.engine and not has_joined(session, bind):
         with bind.connect() as connection:
             return has_guard(connection)
@@ -54,7 +57,7 @@ def _probe(session: Any, bind: Any, has_guard: Callable[[Any], bool]) -> bool:
 
 
 def has_joined(session: Any, bind: Any) -> bool:
-    """Report whether the session's transaction has begun on that engine or connection."""
+    """Report whether the session's transaction has begun on the given engine or connection."""
     return bool(outer := session.get_transaction()) and bind in private.joined_connections(outer)
 
 

@@ -61,7 +61,7 @@ def unguarded(target: Any, *, forget_marks: bool = False) -> Iterator[Any]:
 
         def end() -> None:
             suspension.end()
-            if not explicit and (current := target.get_transaction()):  # a new one, if the block has committed
+            if not explicit and (current := target.get_transaction()):  # a new transaction, if the block has committed
                 current.commit()
 
         stack.callback(lambda: _roll_back(transaction if transaction.is_active else None))
