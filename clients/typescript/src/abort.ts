@@ -13,7 +13,7 @@ export class Cancellation {
   private readonly sources: Signal[];
   private readonly follow = (): void => this.abort(this.sources.find((source) => source.aborted)?.reason);
 
-  /** It aborts with any of the sources, until `unlink` or `abort` is called. */
+  /** Creates a signal that aborts when any of the sources does, until `unlink` or `abort` is called. */
   constructor(...sources: Signal[]) {
     this.sources = sources;
     if (sources.some((source) => source.aborted)) this.follow();
@@ -33,7 +33,8 @@ export class Cancellation {
   }
 }
 
-// Many calls can share one shutdown signal. Node.js warns about more than ten listeners, so they share a listener too.
+// Many calls can share one shutdown signal. Node.js warns about more than ten listeners, so the calls share one
+// listener too.
 const callbacks = new WeakMap<AbortSignal, Set<() => void>>();
 
 function notify(this: AbortSignal): void {

@@ -11,7 +11,8 @@ import { Releaser } from "./releaser.js";
 import { DUE } from "./renewer.js";
 import { type Ticket, WaitRoom } from "./waitroom.js";
 
-export const CLEANUP_TIMEOUT_MS = 3000; // after a cancellation or a loss, when the cluster may be unreachable
+// The timeout of a release after a cancellation or a loss, when the cluster may be unreachable.
+export const CLEANUP_TIMEOUT_MS = 3000;
 const SLACK_MS = 100; // how much earlier than the client a node may consider a wait to be over
 
 /** The time that a caller is prepared to wait. */
@@ -25,8 +26,9 @@ export class WaitLimit {
   }
 
   /**
-   * A node drops a waiter that it has not heard from, and reports that like a timeout. An overload that refused the
-   * refreshes can also refuse the return of a waiter that was `dropped`.
+   * Reports whether the error ended the wait before its time was up. A node drops a waiter that it has not heard from,
+   * and reports the drop like a timeout. An overload that refused the refreshes can also refuse the return of a waiter
+   * that was `dropped`.
    */
   cutShortBy(error: unknown, dropped = false): boolean {
     return (error instanceof LeaseHeld || (dropped && error instanceof TooBusy)) && this.leftMs() > SLACK_MS;
@@ -76,7 +78,10 @@ export class Acquirer {
     return true;
   }
 
-  /** Rejects with LeaseLost if the grant cannot be used. A wait leaves attempts open until the signal aborts. */
+  /**
+   * Acquires a grant, or rejects with LeaseLost if the grant cannot be used. A wait leaves its other attempts open
+   * until the signal aborts.
+   */
   async acquire(wanted: api.Acquisition, waitMs: number, signal: Signal): Promise<api.Grant> {
     const request = api.acquire(wanted, waitMs), limit = new WaitLimit(waitMs);
     let grant: api.Grant | undefined, sent = true;
@@ -85,11 +90,12 @@ export class Acquirer {
       const result = await cluster.send(request, { timeoutMs, signal, onUnsent: () => (sent = false) });
       if (result instanceof HighwaterError) throw result;
       grant = result;
-      // The expiry counts from the start of the attempt, so a long wait leaves little of it.
+      // The TTL counts from the start of the attempt, so a long wait leaves little of the TTL.
       for (let tries = 0; tries < 3 && grant.left() <= DUE; tries++) grant = await this.renew(grant, signal);
       return grant;
     } catch (error) {
-      // A release does not end a minimum hold, and the withdrawal would start one if the acquire never arrived.
+      // A release does not end a minimum hold, and the withdrawal would start a minimum hold if the acquire never
+      // arrived.
       const queues = waitMs > 0 && request.queues, undoable = sent && (queues || !wanted.minHoldMs);
       const abandoned = signal.aborted || (queues && limit.cutShortBy(error));
       if (!grant && undoable && abandoned) grant = await this.withdraw(request);
@@ -98,7 +104,7 @@ export class Acquirer {
     }
   }
 
-  /** Repeating an acquire without a wait leaves the queue, or reveals a grant to release. */
+  /** Repeats an acquire without a wait, which leaves the queue, or returns a grant for the caller to release. */
   private withdraw(request: Request<api.Grant | HighwaterError>): Promise<api.Grant | undefined> {
     return this.cluster.send({ ...request, kind: "release", waitMs: 0 }, { timeoutMs: CLEANUP_TIMEOUT_MS })
       .then((result) => result instanceof HighwaterError ? undefined : result, () => undefined);

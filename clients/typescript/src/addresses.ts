@@ -6,7 +6,7 @@ import { isIP } from "node:net";
 import { clearTimeout, monotonicMs, setTimeout } from "./clock.js";
 
 const GRACE_MS = 50; // how long a lookup may delay a connection if earlier addresses are known
-const SLOW_MS = 250; // a resolver that took this long is avoided
+const SLOW_MS = 250; // a resolver whose last lookup took this long is avoided
 const RECHECK_MS = 1000; // how often a failing resolver is tried for a name
 
 interface Address {
@@ -20,7 +20,7 @@ type LookupCallback = (error: Error | null, result: string | Address[], family?:
 export type Lookup = (name: string, options: { all?: boolean }, callback: LookupCallback) => void;
 
 interface Entry {
-  /** By slot, from the last lookup that succeeded. */
+  /** The addresses from the last successful lookup, by slot. */
   addresses?: string[];
   /** Why the last lookup failed. */
   error?: Error | null;
@@ -39,8 +39,8 @@ export class AddressBook {
   }
 
   /**
-   * Returns a lookup that gives a slot's address, and then the others to try if it does not accept a connection. Those
-   * go backwards, so that the next slot, which a failover uses, does not lead to the same node.
+   * Returns a lookup that gives a slot's address, and then the others to try if it does not accept a connection. The
+   * others are in descending order, so that the next slot, which a failover uses, does not lead to the same node.
    */
   lookup(slot: number): Lookup {
     return (name, options, callback) => void this.current(name).then(({ addresses = [], error }) => {
@@ -53,7 +53,7 @@ export class AddressBook {
     });
   }
 
-  /** Resolves once the name's entry is as fresh as it is worth waiting for. */
+  /** Looks the name up, and returns its entry. If earlier addresses are known, it waits for at most GRACE_MS. */
   private async current(name: string): Promise<Entry> {
     const entry = this.refresh(name);
     let timer: NodeJS.Timeout | undefined;
@@ -65,7 +65,7 @@ export class AddressBook {
     return entry;
   }
 
-  /** Starts a lookup unless one is running. */
+  /** Starts a lookup of the name, unless a lookup is running, and returns the name's entry. */
   refresh(name: string): Entry {
     const entry = this.entries.get(name) ?? { began: 0 };
     if (entry.running || isIP(name) || name.startsWith("[")) return entry;
@@ -91,7 +91,10 @@ export class AddressBook {
     return this.entries.get(name)?.addresses ?? [];
   }
 
-  /** One address of each family is taken for one machine. So is localhost, to which hosts files can give more. */
+  /**
+   * Reports whether the name's addresses belong to several machines. One IPv4 and one IPv6 address count as one
+   * machine. So does localhost, to which a hosts file can give more addresses.
+   */
   namesSeveralMachines(name: string): boolean {
     const addresses = this.of(name), v6 = addresses.filter((address) => address.includes(":")).length;
     return name !== "localhost" && Math.max(v6, addresses.length - v6) > 1;

@@ -19,7 +19,10 @@ export function inOrder(leases: Lease | readonly Lease[]): Lease[] {
   return all.sort((a, b) => (a.resource < b.resource ? -1 : 1));
 }
 
-/** Once the guard accepts a token, its lock keeps the token valid until the transaction ends. */
+/**
+ * Presents each lease through `claim`. A token that the guard accepts stays valid until the transaction ends, because
+ * the guard holds a lock.
+ */
 export async function claimAll(leases: Lease[], claim: (lease: Lease) => PromiseLike<unknown>): Promise<void> {
   for (const lease of leases) {
     const parallel = lease.transactions > 0;
@@ -53,7 +56,10 @@ function readOnly(cause: unknown): Error {
   return Object.assign(new HighwaterError(message, { cause }), { code: (cause as { code?: unknown }).code ?? "25006" });
 }
 
-/** `parallel` says that the lease had another open transaction, which the guard cannot tell from an older token's. */
+/**
+ * Translates a guard's error. `parallel` says that the lease had another open transaction, which the guard cannot tell
+ * from an older token's transaction.
+ */
 function translate(cause: unknown, { resource, token }: Lease, parallel: boolean): unknown {
   const { state, number, message, hint } = serverError(cause);
   const advice = hint ? `. ${hint}` : "";

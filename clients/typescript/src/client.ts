@@ -38,7 +38,7 @@ export interface LeaseOptions extends RequestOptions {
   holder?: string;
   /** A JSON object of up to 4 KiB, stored with the lease. */
   metadata?: object;
-  /** Makes the name a pool of 1 to 1,024 slots. The lease is on the lowest free one; see `lease.slot`. */
+  /** Makes the name a pool of 1 to 1,024 slots. The lease is on the lowest free slot; see `lease.slot`. */
   limit?: number;
   /** Keeps the resource unavailable until this long after the grant, even once released: up to 24 h. Default: 0. */
   minHoldMs?: number;
@@ -174,9 +174,9 @@ export class Client {
    * Calls `work` under a lease, unless the run has already succeeded, and returns whether it was called.
    *
    * Every host calls this with the same `run`, such as today's date. They take turns for up to `waitMs`, until `work`
-   * resolves on one of them before its `lease.signal` aborts. That leaves the lease `NAME/.done/RUN` for 24 hours, as
-   * `highwater lock --once` does. If the success cannot be recorded, a warning is emitted, and another host may repeat
-   * the run. The other errors are those of {@link Client.withLease}.
+   * resolves on one of them before its `lease.signal` aborts. A success leaves the lease `NAME/.done/RUN` for 24 hours,
+   * as `highwater lock --once` does. If the success cannot be recorded, a warning is emitted, and another host may
+   * repeat the run. The other errors are those of {@link Client.withLease}.
    *
    * @throws `LeaseHeld` if the wait ran out, and no host has succeeded yet.
    */
@@ -203,7 +203,7 @@ export class Client {
    */
   async reserve(name: string, options: ReserveOptions): Promise<number> {
     validate.options(options, ["ttlMs", "holder", "metadata", "signal"]);
-    validate.milliseconds("ttlMs", options.ttlMs, 1000); // it has no default
+    validate.milliseconds("ttlMs", options.ttlMs, 1000); // a reservation's TTL has no default
     const wanted = acquisition(name, options), signal = this.beginCall(options.signal);
     try {
       return (await this.acquirer.acquire(wanted, 0, signal)).token;
@@ -217,7 +217,7 @@ export class Client {
   }
 
   /**
-   * Gives up a reservation. It is no error if that has already been released or replaced, or has expired.
+   * Gives up a reservation. A reservation that was already released or replaced, or has expired, is not an error.
    *
    * @throws `LeaseLost` if the token was never issued for this resource.
    */
@@ -270,7 +270,7 @@ export class Client {
 
   /**
    * Makes a sequence's next value exceed `above`. It starts a sequence that is missing or frozen, and never changes a
-   * live one. Many processes can call it at once.
+   * live sequence. Many processes can call it at once.
    *
    * @throws `HighwaterError` with the code `sequence-exists` if a live sequence would next issue `above` or less.
    */
@@ -282,7 +282,7 @@ export class Client {
 
   /**
    * Cancels all calls as their signals would, with ClientClosed, which later calls also get. Running callbacks keep
-   * their leases until they return. After the last one, the client has no timers or connections of its own.
+   * their leases until they return. After the last callback, the client has no timers or connections of its own.
    */
   close(): void {
     this.closing.abort(new ClientClosed("the client is closed"));
@@ -297,7 +297,7 @@ export class Client {
     return new Cluster(endpoints, new Transport(network, new Key(options)), this.events);
   }
 
-  /** @internal Is called just before a lease's callback. */
+  /** @internal Runs just before a lease's callback. */
   protected starting?(lease: Lease): void;
 
   private async send<T>(request: Request<T>, options: RequestOptions): Promise<T> {
@@ -353,13 +353,16 @@ export class Client {
     }
   }
 
-  /** LeaseHeld would mean that another worker has the job, so it must not stand for the job's own reservation. */
+  /**
+   * Throws BadRequest if the minimum hold of the job's own reservation keeps the job out. LeaseHeld would tell the
+   * caller that another worker has the job.
+   */
   private async refuseOwnMinHold({ wanted: { resource }, reservation, signal }: Job<unknown>): Promise<void> {
     try {
       await this.cluster.send(api.get(resource), { timeoutMs: this.timeoutMs, signal });
     } catch (error) {
       if (!(error instanceof HighwaterError && error.code === "not-held")) throw error;
-      // Another grant has the minimum hold, or it has ended.
+      // The minimum hold belongs to another grant, or has ended.
       if (error.problem?.reason !== "min-hold" || error.problem.current_token !== reservation) return;
       throw new BadRequest(`replacing: the reservation of ${resource} has a minimum hold, which keeps its own job ` +
         "out; give the minimum hold to the job instead");

@@ -13,11 +13,11 @@ interface Response {
 type Responses = Record<"on" | "off", (event: string, listener: (response: Response) => void) => unknown>;
 
 export class CommitWatch {
-  /** A COMMIT has succeeded, or a statement outside a transaction. */
+  /** Whether a COMMIT, or a statement outside a transaction, has succeeded. */
   sawCommit = false;
   private lastTag?: string;
 
-  /** Returns undefined for a wrapper, and for the native client. */
+  /** Starts to watch a client. Returns undefined for a wrapper or the native client, which cannot be watched. */
   static start(client: object): CommitWatch | undefined {
     const { connection } = client as { connection?: unknown };
     return has(connection, "off") && has(connection, "sync") ? new CommitWatch(connection as Responses) : undefined;

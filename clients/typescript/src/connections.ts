@@ -18,7 +18,7 @@ export class Attempt {
   /** Whether any of the request may have left this process. It is true unless a socket proves otherwise. */
   sent = true;
   closed = false;
-  /** Whether it has been counted in the Progress of its request. */
+  /** Whether the attempt has been counted in the Progress of its request. */
   observed = false;
   private abandon?: () => void;
 
@@ -31,7 +31,7 @@ export class Attempt {
     this.abandon?.();
   }
 
-  /** The network sets how to abandon the request in its current state. */
+  /** Sets the function that abandons the request in its current state. The network calls this. */
   onClose(abandon: () => void): void {
     this.abandon = abandon;
     if (this.closed) abandon();
@@ -49,7 +49,7 @@ export interface Message {
 
 export interface Response {
   status: number;
-  /** Takes a lower-case name. */
+  /** Returns the value of a header, whose name must be in lower case. */
   header(name: string): string | undefined;
   body: string;
 }
@@ -57,7 +57,7 @@ export interface Response {
 /** Carries requests to the nodes. */
 export interface Network {
   exchange(base: string, message: Message, attempt: Attempt): Promise<Response>;
-  /** Returns among how many addresses of the endpoint an attempt can choose, which is at least 1. */
+  /** Returns the number of the endpoint's addresses among which an attempt can choose, which is at least 1. */
   slots(base: string): number;
   /** Notes that the idle connections may all lead to a failed node behind a TCP balancer. */
   suspect(): void;
@@ -113,8 +113,8 @@ class Pool {
   }
 
   /**
-   * Sends a request on a new connection, and gives up the others only once that is open. With TLS that takes a
-   * response, because in TLS 1.3 a server rejects our certificate only after we have written the request.
+   * Sends a request on a new connection, and closes the old connections only once the new connection works. With TLS,
+   * only a response shows that, because in TLS 1.3 a server rejects our certificate after we have written the request.
    */
   private async replace(message: Message, attempt: Attempt): Promise<Response> {
     const fresh = this.newAgent();

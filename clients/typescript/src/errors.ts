@@ -97,8 +97,8 @@ export class StaleToken extends LeaseLost {
 }
 
 /**
- * Another transaction blocks the guard: an older token's that was not ended, or one of the same unsealed lease. Nothing
- * changed; retry with the same lease.
+ * Another transaction blocks the guard. It belongs to an older token and could not be ended, or to the same lease,
+ * which is not sealed. Nothing changed; retry with the same lease.
  */
 export class GuardBusy extends HighwaterError {
   static { identify(this, "GuardBusy"); }
@@ -123,7 +123,7 @@ export class Evicted extends HighwaterError {
   override readonly code: string;
   /** The resource of the transaction's lease. With several leases, it is the first by name. */
   readonly resource: string;
-  /** That lease's token. */
+  /** The token of the lease that `resource` names. */
   readonly token: number;
 
   constructor(message: string, options: { resource: string; token: number; cause?: unknown }) {

@@ -30,7 +30,7 @@ export interface ClientEvent {
 
 type Queued = Omit<ClientEvent, "dropped">;
 
-/** Delivers events in order. Each gets its own turn of the event loop, so that renewals can run between two. */
+/** Delivers events in order. Each gets its own turn of the event loop, so that renewals can run between events. */
 export class Events {
   private readonly queue: Queued[] = [];
   private dropped = 0;

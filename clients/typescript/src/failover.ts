@@ -19,14 +19,14 @@ const MAX_WAIT_ATTEMPT_MS = 75_000; // longer than a node holds a waiting reques
 const MAX_OPEN_WAITING = 4; // attempts per wait
 const PLACES = 32; // calls in progress per lane
 const PLACES_WHILE_SLOW = 128; // a slow disk commits many writes in the same time as a few
-const WAIT_SLOT_MS = 200; // how long a wait has a place, which spreads out a burst of them
+const WAIT_SLOT_MS = 200; // how long a wait keeps its place in the lane, which spreads out a burst of waits
 const REFRESH_GRACE_MS = 5000;
 
 export interface SendOptions {
   timeoutMs: number;
   /** Cancels the request. A successful wait leaves its other attempts open until this aborts. */
   signal?: Signal;
-  /** Is called if the request fails before its first attempt. */
+  /** Runs if the request fails before its first attempt. */
   onUnsent?: () => void;
 }
 
@@ -37,7 +37,7 @@ export interface Sender {
   disconnect(): void;
 }
 
-/** What the policy calls an endpoint. An endpoint whose name has several addresses has a route for each. */
+/** One address of an endpoint. The policy calls each route an endpoint. */
 interface Route {
   endpoint: string;
   slot: number;
@@ -48,7 +48,7 @@ export class Cluster implements Sender {
   readonly health: Health;
   readonly pacer = new Pacer();
   waits = 0;
-  /** The open attempts of all calls but waits, which have their own share of the file descriptors. */
+  /** The number of open attempts, except those of waits, which have their own share of the file descriptors. */
   open = 0;
   private routes: Route[];
   private readonly maxPlaces = shareOfFiles(16);
@@ -62,8 +62,8 @@ export class Cluster implements Sender {
   }
 
   /**
-   * Follows the latest lookups. The first route of every endpoint comes before the second of any, because two addresses
-   * of a name are more likely than two endpoints to lead to the same node.
+   * Rebuilds the routes from the latest name lookups. The first route of every endpoint comes before the second of any,
+   * because two addresses of a name are more likely than two endpoints to lead to the same node.
    */
   updateRoutes(): void {
     const { network } = this.transport;
@@ -104,12 +104,15 @@ export class Cluster implements Sender {
     this.transport.network.closeIdle();
   }
 
-  /** Reports whether a call that has an open attempt may use a file descriptor for another. */
+  /** Reports whether a call that has an open attempt may use a file descriptor for another attempt. */
   canSpareFile(kind: Kind): boolean {
     return kind === "renewal" || kind === "wait" || this.open < (kind === "release" ? 6 : 3) * this.maxPlaces;
   }
 
-  /** Batches limit the number of renewals and releases. A withdrawal repeats an acquire, so it is not batched. */
+  /**
+   * Returns the lane in which a request queues. Renewals and releases need no limit, because batching keeps them few. A
+   * withdrawal repeats an acquire, so it is not batched, and has a limited lane of its own.
+   */
   private lane({ kind, idempotencyKey }: Request<unknown>): Lane {
     if (kind === "release") return idempotencyKey ? this.withdrawals : this.unpaced;
     return kind === "renewal" ? this.unpaced : this.ordinary;
@@ -137,7 +140,7 @@ class Call<T> {
   private readonly progress?: Progress;
   private attempts = 0;
   private firstEndpoint = 0;
-  private position = 0; // in the resource's queue, or 0 before the first wait-again
+  private position = 0; // the position in the resource's queue, or 0 before the first wait-again response
   private latest?: HighwaterError;
   private best?: HighwaterError; // the most informative error
 
@@ -154,7 +157,7 @@ class Call<T> {
     onAbort(options.signal, this.cancel);
   }
 
-  /** Is called when the request leaves the client's queue. */
+  /** Starts the call when the request leaves the client's queue, unless too little time is left. */
   begin(): void {
     if (this.ended) return;
     const { health } = this.cluster, { kind } = this.request;
@@ -223,8 +226,9 @@ class Call<T> {
   }
 
   /**
-   * Each attempt resets the waiter's deadline. If a refresh is certain to follow, that deadline is soon after it: a
-   * frozen process stays connected, so it would otherwise be granted the lease and block the queue for a TTL.
+   * Returns the wait that an attempt asks the node for. Each attempt resets the waiter's deadline. If a refresh is
+   * certain to follow, the deadline is soon after that refresh: a frozen process stays connected, so it would otherwise
+   * be granted the lease and block the queue for a TTL.
    */
   private nextWaitMs({ number, sent }: Plan): number {
     const leftMs = Math.max((this.request.waitMs ?? 0) - Math.floor(sent - this.began), 0);

@@ -10,7 +10,10 @@ import type { TlsFiles } from "./tls.js";
 
 const STALLED_MS = 400; // longer than an ordinary TLS handshake, but shorter than the delay before a retry
 
-/** fetch cannot be given an address. So it serves slot 0 of a name, and the client's own connections serve the rest. */
+/**
+ * Sends requests through fetch. fetch cannot be given an address, so it serves slot 0 of a name, and the client's own
+ * connections serve the other slots.
+ */
 export class Fetcher implements Network {
   private readonly own: Connections;
   private readonly addresses: AddressBook;
@@ -61,7 +64,7 @@ export class Fetcher implements Network {
     return this.own.slots(base);
   }
 
-  /** fetch cannot drop its own idle connections. */
+  /** Affects only the client's own connections, because fetch cannot drop its idle connections. */
   suspect(): void {
     this.own.suspect();
   }
@@ -74,19 +77,28 @@ export class Fetcher implements Network {
     return !!this.tls && base.startsWith("https:");
   }
 
-  /** fetch looks a name up for each new connection, and has no option to do otherwise. */
+  /**
+   * Reports whether fetch would wait for a slow or failing resolver. fetch looks a name up for each new connection, and
+   * has no option to do otherwise.
+   */
   private wouldAwaitResolver(base: string): boolean {
     return [...this.peers.values()].some(this.isDirect) && this.addresses.bypassesResolver(new URL(base).hostname);
   }
 
-  /** fetch holds requests back until a handshake shows the HTTP version. A balancer may have picked a frozen node. */
+  /**
+   * Reports whether fetch would wait for a stalled TLS handshake, as when a balancer has picked a frozen node. fetch
+   * holds requests back until a handshake shows the HTTP version.
+   */
   private wouldAwaitHandshake(base: string): boolean {
     const peer = this.peers.get(base);
     if (!peer?.opening.values().some((began) => monotonicMs() - began > STALLED_MS)) return false;
     return this.isDirect(peer) || peer.address === peer.hostname.replace(/^\[|\]$/g, "");
   }
 
-  /** If only the program's dispatcher has the CA or a credential, the attempt fails, and the call returns to fetch. */
+  /**
+   * Sends a request over the client's own connections. If only the program's dispatcher has the CA or a credential, the
+   * attempt fails, and the call returns to fetch.
+   */
   private async atAnotherAddress(base: string, message: Message, attempt: Attempt): Promise<Response> {
     const response = await this.own.exchange(base, message, attempt).catch((error) => {
       if (this.worked && /CERT|UNABLE_TO_VERIFY/.test(String(error.code))) this.warn(base);
@@ -99,13 +111,14 @@ export class Fetcher implements Network {
     throw new Error(`HTTP ${response.status} response to a request that bypassed fetch`);
   }
 
-  /** Only requests that fetch sends straight to the nodes may bypass it. */
+  /** Reports whether fetch connects straight to the peer, without a proxy. Only then may a request bypass fetch. */
   private readonly isDirect = ({ hostname, address }: Peer): boolean =>
     !!address && this.addresses.of(hostname).includes(address);
 
   /**
-   * fetch may have reused a connection that is older than the client. Behind a proxy or a mock, there is no lookup: it
-   * cannot be cancelled, and would keep the process alive if the resolver is silent.
+   * Looks up the endpoint's name if its addresses are unknown, because fetch may have reused a connection that is older
+   * than the client. Behind a proxy or a mock it does not: a lookup cannot be cancelled, and would keep the process
+   * alive if the resolver is silent.
    */
   private learnAddresses(base: string): void {
     const peer = this.peers.get(base);
@@ -142,12 +155,13 @@ function isDenial({ status }: Response): boolean {
 async function viaFetch(base: string, { method, path, headers, body }: Message, attempt: Attempt): Promise<Response> {
   const controller = new AbortController();
   attempt.onClose(() => controller.abort());
-  // With any other redirect and window, fetch copies each request and its body in case it has to be sent again.
+  // With any other values of `redirect` and `window`, fetch copies each request and its body in case it has to be sent
+  // again.
   const response = await fetch(base + path, {
     method, headers: { ...headers }, body, signal: controller.signal, redirect: "error", window: null,
   });
   const header = (name: string): string | undefined => response.headers.get(name) ?? undefined;
-  const reader = response.body?.getReader?.(); // a replaced fetch may have none
+  const reader = response.body?.getReader?.(); // a replaced fetch may provide no stream
   if (!reader) return { status: response.status, header, body: await response.text() };
 
   // With those options, the signal no longer reaches the body after a garbage collection (nodejs/undici#4627).

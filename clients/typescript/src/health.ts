@@ -2,15 +2,18 @@
 // Times are in milliseconds.
 
 const SLOW_RESPONSE = 250;
-const FULL_BUDGET = 10; // retries and hedges that can be in vain before they are throttled
-const MEMORY = 30_000; // how long the latency and the budget are kept without news
+const FULL_BUDGET = 10; // how many retries and hedges can be in vain before they are throttled
+const MEMORY = 30_000; // how long the latency and the budget are kept without an update
 const PROBE_INTERVAL = 500; // how often a write is sent although it seems hopeless, to notice a recovery
 const STALE_AFTER = 4000; // how long an idle client still refuses writes because of its last sample
 
 export interface Condition {
-  /** A recent peak. */
+  /** A recent peak of the response time. */
   latency: number;
-  /** Zero until a write that began after a slow response was slow too. An election does not cause that. */
+  /**
+   * The latency of a lasting slowdown. It is zero until a write that began after a slow response was slow too, which an
+   * election does not cause.
+   */
   sustained: number;
   budget: number;
 }
@@ -18,10 +21,13 @@ export interface Condition {
 export class Health {
   /** The endpoint at which calls begin. */
   preferred = 0;
-  /** The endpoints that the user gave come first. The others are further addresses, perhaps of one load balancer. */
+  /**
+   * The number of endpoints that the user gave, which come first. The others are further addresses, perhaps of one load
+   * balancer.
+   */
   readonly listed: number;
   private lastWrite = 0; // when an attempt of a write last began
-  private lastProbe = -Infinity; // the same for a hopeless write, until it or a later call is settled
+  private lastProbe = -Infinity; // when a hopeless write last began; reset once it or a later call is settled
   private readonly condition: Condition = { latency: 0, sustained: 0, budget: FULL_BUDGET };
   private slowSince = Infinity; // when the current run of slow responses began or was rechecked
   private sampled = 0;
@@ -31,13 +37,13 @@ export class Health {
     this.listed = endpoints;
   }
 
-  /** Changes the number of endpoints. A call in progress may still name one that is gone. */
+  /** Changes the number of endpoints. A call in progress may still name an endpoint that is gone. */
   resize(endpoints: number): void {
     this.endpoints = endpoints;
     this.preferred %= endpoints;
   }
 
-  /** Makes calls begin at the next endpoint, if they now begin at this one. */
+  /** Makes calls begin at the next endpoint, if they now begin at the given endpoint. */
   avoid(endpoint: number): void {
     if (this.preferred === endpoint) this.preferred = (endpoint + 1) % this.endpoints;
   }
@@ -50,7 +56,10 @@ export class Health {
     return left >= this.condition.sustained || now - this.lastProbe >= PROBE_INTERVAL;
   }
 
-  /** Records an attempt of a write. Only a hopeless one is a probe: another may be slow because it is large. */
+  /**
+   * Records an attempt of a write. Only a hopeless write counts as a probe, because any other write may be slow just
+   * because it is large.
+   */
   wrote(now: number, hopeless: boolean): void {
     this.lastWrite = now;
     if (hopeless) this.lastProbe = now;

@@ -15,7 +15,10 @@ export interface Request<T> {
   waitMs?: number;
   /** Whether the node is asked to wait. Otherwise the wait only outlasts an outage. */
   queues?: boolean;
-  /** Throws if the response does not match the request. `sent` started with the attempt that received it. */
+  /**
+   * Decodes a response, or throws if it does not match the request. `sent` was started when the attempt that received
+   * the response began.
+   */
   decode(response: unknown, sent: Stopwatch): T;
 }
 
@@ -26,7 +29,10 @@ export class Failure implements Verdict {
   ) {}
 }
 
-/** These refusals reflect every earlier attempt. Others can precede the lookup of the idempotency key. */
+/**
+ * These refusals take every earlier attempt into account. A node can send other refusals before it has looked up the
+ * idempotency key.
+ */
 const DECIDED = [
   "lease-held", "lease-lost", "not-held", "session-lost", "sequence-exists", "sequence-frozen", "idempotency-mismatch",
 ];
@@ -88,14 +94,17 @@ export class Transport {
     if (code === "unauthenticated") return new Failure("key-unknown", error);
     if (code === "forbidden") return new Failure("denied", error);
     if (code === "outcome-unknown" || (response.status === 503 && problem?.applied !== "no")) {
-      // Retry-After does not count: the node has lost its leader, and holds the next attempt until there is another.
+      // Retry-After does not count: the node has lost its leader, and holds the next attempt until a leader is elected.
       return new Failure("unknown", error);
     }
     const outcome = code === "too-busy" ? "busy" : response.status === 503 ? "unavailable" : "rejected";
     return new Failure(outcome, error, boundedMs(Number(problem?.retry_after_ms)) || retryAfterMs(response));
   }
 
-  /** Only warns, because a recovery or a rebuild also changes the ID. A node sends none before it joins. */
+  /**
+   * Warns if two endpoints report different cluster IDs. It is not an error, because a recovery or a rebuild also
+   * changes the ID. A node sends no ID before it joins.
+   */
   private compareClusters(base: string, id?: string): void {
     if (!id || this.clusterIds.get(base) === id) return;
     this.clusterIds.set(base, id);

@@ -8,7 +8,7 @@ import type { ClientOptions } from "./settings.js";
 const MAX_AGE_MS = 1000; // how long a key is used without reading its file again
 const MAX_SIZE = 64 << 10;
 
-/** The API key or token that requests present: a fixed one, or the last valid content of a file. */
+/** The API key or token that requests present: a fixed value, or the last valid content of a file. */
 export class Key {
   readonly path?: string;
   private value: string;
@@ -33,7 +33,7 @@ export class Key {
     }
   }
 
-  /** Returns the key, or "". While its file is unreadable, empty or invalid, that is the previous one. */
+  /** Returns the key, or "" for none. While the file is unreadable, empty or invalid, it returns the previous key. */
   current(): string {
     if (this.path && monotonicMs() - this.readAt >= MAX_AGE_MS) {
       this.readAt = monotonicMs();

@@ -4,12 +4,13 @@ import { identify } from "./copies.js";
 import { HighwaterError, LeaseLost } from "./errors.js";
 import type { Events } from "./events.js";
 
-const LATE = 1 / 2; // of the TTL
-export const MARGIN = 1 / 8; // of the TTL; covers clock drift and the time to stop
+const LATE = 1 / 2; // a renewal is late when this fraction of the TTL is left
+export const MARGIN = 1 / 8; // the fraction of the TTL that is reserved for clock drift and for stopping the work
 
 /** A lease that is held for the duration of a `withLease` callback. */
 export class Lease {
-  // The helpers of other copies, of any version, use `transactions`, `checkHeld` and `end`. Keep those compatible.
+  // The helpers in other copies of this package, of any version, use `transactions`, `checkHeld` and `end`. Keep these
+  // three members compatible.
   static { identify(this, "Lease"); }
   /** The name of the leased resource. For a lease from a pool, that is the slot's name, such as `ledger/0`. */
   readonly resource: string;
@@ -21,7 +22,7 @@ export class Lease {
   readonly token: number;
   /** @internal */
   grant: Grant;
-  /** @internal Is set when the callback receives the lease. */
+  /** @internal Receives the lease's events. It is set when the callback receives the lease. */
   events?: Events;
   /** @internal How many `fenced` blocks have presented the token and are still open. */
   transactions = 0;
@@ -57,8 +58,8 @@ export class Lease {
   }
 
   /**
-   * Restarts `maxHoldMs`, which then limits the time between two calls instead of the whole job. Sends no request.
-   * Does nothing without that option, or once it has passed.
+   * Restarts `maxHoldMs`, which then limits the time between two calls instead of the whole job. Sends no request. Does
+   * nothing without that option, or once `maxHoldMs` has run out.
    */
   progress(): void {
     if (this.maxHold && this.held()) this.maxHold.since = new Stopwatch();
@@ -70,7 +71,7 @@ export class Lease {
     if (this.ended) throw this.ended();
   }
 
-  /** @internal Evaluates the deadline now. */
+  /** @internal Reports whether the lease is still held. It reads the clock, and ends a lease whose time is up. */
   held(): boolean {
     const limit = this.ended ? undefined : this.reachedLimit();
     if (limit) this.end(limit);
@@ -108,7 +109,7 @@ export class Lease {
     events.emit({ kind: "late-renewal", resource, token, remainingMs: Math.floor(grant.left() * grant.ttlMs) });
   }
 
-  /** @internal Asks the work to stop. Renewal continues while it does. */
+  /** @internal Asks the work to stop. The lease is renewed until the work has stopped. */
   interrupt(reason: unknown): void {
     this.stop(() => reason);
   }

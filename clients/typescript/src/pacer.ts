@@ -8,7 +8,7 @@ const PER_TURN = 4;
  * before new waits, so that a waiter keeps its place.
  */
 export class Pacer {
-  private started = 0; // in this turn
+  private started = 0; // the attempts that have started in this turn
   private readonly continuing = new Set<() => void>();
   private readonly fresh = new Set<() => void>();
 

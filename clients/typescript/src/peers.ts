@@ -1,20 +1,20 @@
-// Learns where fetch connects. It does not tell, but its implementation in Node.js publishes it.
+// Learns where fetch connects. fetch has no API for this, but Node.js publishes it on diagnostics channels.
 
 import { channel } from "node:diagnostics_channel";
 import type { Socket } from "node:net";
 import { monotonicMs } from "./clock.js";
 
-/** Where fetch last connected for an endpoint. That shows whether it uses a proxy. */
+/** Where fetch last connected for an endpoint, which shows whether fetch uses a proxy. */
 export interface Peer {
   readonly hostname: string;
   readonly port: number;
-  /** Undefined if fetch has not connected, or has connected to another port. */
+  /** The remote address. It is undefined if fetch has not connected, or has connected to another port. */
   address?: string;
   /** The TLS connections that fetch is still opening, and when it began each. */
   readonly opening: Map<Socket, number>;
 }
 
-/** What to do when fetch begins to connect to a host, unless it asks a proxy for a tunnel. */
+/** The functions to call when fetch begins to connect to a host, unless fetch asks a proxy for a tunnel. */
 export const connecting = new Set<(hostname: string) => void>();
 
 interface Event {
@@ -24,7 +24,7 @@ interface Event {
 }
 
 const peers = new Map<string, Peer>(); // by origin
-const channels: object[] = []; // referenced, or they would be collected
+const channels: object[] = []; // a channel without a reference would be garbage collected
 
 export function peerOf(endpoint: string): Peer {
   const { origin, protocol, hostname, port } = new URL(endpoint);
@@ -37,7 +37,7 @@ export function peerOf(endpoint: string): Peer {
 
 function observe(): void {
   const peerFor = ({ protocol, host }: Event["connectParams"]): Peer | undefined => peers.get(`${protocol}//${host}`);
-  let next: Peer | undefined; // for which fetch is about to create a socket
+  let next: Peer | undefined; // the peer for which fetch is about to create a socket
   let latest = { tunnelled: false }; // the connection that fetch has begun last
   listen("undici:client:beforeConnect", ({ connectParams }) => {
     next = peerFor(connectParams);

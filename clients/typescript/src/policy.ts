@@ -13,16 +13,16 @@ const MIN_NODES = 3; // how many nodes to expect behind fewer endpoints, which m
 const KEY_GRACE = 10_000; // how long a call continues after 401s while its key may yet be accepted
 const HOUR = 3_600_000;
 
-/** A release can also be the withdrawal of an acquire. */
+/** The kind of a call. The withdrawal of an acquire counts as a release. */
 export type Kind = "read" | "write" | "wait" | "renewal" | "release";
 
 /** What an unsuccessful attempt proves. All but "unknown" and "queued" mean that it changed nothing. */
 export type Outcome =
   | "decided" // the cluster's state refuses the call, which settles all of its attempts
   | "rejected" // another attempt would be rejected too
-  | "denied" // likewise, because the API key lacks a permission
+  | "denied" // like "rejected", because the API key lacks a permission
   | "key-unknown" // a 401, although another node may accept the key
-  | "key-refused" // likewise for a key from a file, which may since have been replaced
+  | "key-refused" // like "key-unknown", for a key from a file, which may since have been replaced
   | "busy" // a limit of the node or of the cluster is reached
   | "unavailable" // another attempt may succeed
   | "unknown" // the attempt may have been applied, or may yet be
@@ -31,25 +31,28 @@ export type Outcome =
 export interface Verdict {
   outcome: Outcome;
   retryAfter: number;
-  /** In the resource's queue. */
+  /** The position in the resource's queue, if the outcome is "queued". */
   position: number;
 }
 
 /** When, where and why an attempt is sent. */
 export interface Plan {
-  /** From 1. */
+  /** The attempt's number, counted from 1. */
   number: number;
   endpoint: number;
   sent: number;
-  /** It follows a failure or silence, unlike a first attempt or a refresh. */
+  /** The attempt follows a failure or silence, unlike a first attempt or a refresh. */
   retry?: boolean;
-  /** It follows silence. */
+  /** The attempt follows silence. */
   hedge?: boolean;
-  /** It needs a new connection: behind a TCP balancer, the idle ones may all lead to a failed node. */
+  /** The attempt needs a new connection: behind a TCP balancer, all idle connections may lead to a failed node. */
   reconnect?: boolean;
 }
 
-/** Each refresh of a wait, and each poll, is a write, so the interval grows with the number of waiters. */
+/**
+ * Returns the time between the refreshes or polls of a wait. Each is a write, so the interval grows with the number of
+ * waiters.
+ */
 export function refreshInterval(waiters: number): number {
   return Math.min(Math.max(1000, 5 * waiters), 30_000);
 }
@@ -75,16 +78,16 @@ export class Schedule {
   private newest: Plan;
   private open: Plan[] = [];
   private failOver = false; // the next attempt goes to the next endpoint
-  private avoided = false; // the call has steered others away from an endpoint
+  private avoided = false; // the call has steered other calls away from an endpoint
 
-  // These restart when a node confirms that the wait is queued.
+  // The fields below are reset when a node confirms that the wait is queued.
   private since: number;
   private failovers = 0;
   private refusals = 0; // "busy" responses and 401s
   private readonly refusers = new Set<number>(); // the endpoints that have sent a 401
   private oldKeyUntil = 0; // the last attempt that began before the first 401
   private backoff = 0;
-  private retryAfter = 0; // the longest of this round
+  private retryAfter = 0; // the longest Retry-After of this round
   private brief = false; // a failure of this round asked for at most BRIEF_RETRY_AFTER
 
   /** `timeout` includes any wait. `patience` is the longer hedge delay of a call whose duplicates have a cost. */
@@ -190,7 +193,7 @@ export class Schedule {
 
   /**
    * Reports whether every endpoint has been tried and most listed ones have an open attempt, so that a healthy node has
-   * the call already. That does not follow for one or two, which may be load balancers.
+   * the call already. That does not follow for one or two endpoints, which may be load balancers.
    */
   private reachedMajority(): boolean {
     const { endpoints, listed } = this.health;
@@ -255,7 +258,10 @@ export class Schedule {
     if (this.failovers + 1 >= this.health.endpoints && this.due - this.began >= this.timeout) this.due = Infinity;
   }
 
-  /** Repeats a wait at the same node. Unless that is frozen, the previous attempt then ends as "queued". */
+  /**
+   * Schedules a repeat of the wait at the same node. Unless that node is frozen, the previous attempt then ends as
+   * "queued".
+   */
   private refreshIn(now: number, delay: number): void {
     this.due = this.since = now + delay;
     this.failOver = this.brief = false;

@@ -7,7 +7,7 @@ import { type Lease, MARGIN } from "./lease.js";
 
 const TICK_MS = 50; // the clock is polled because timers do not count system suspend
 export const DUE = 3 / 4; // a lease is renewed when this much of its TTL is left
-const NEARLY_DUE = 7 / 8; // or this much, if it can share a request
+const NEARLY_DUE = 7 / 8; // a lease with this much of its TTL left is renewed early if it can share a request
 
 /** Renews all of a client's leases, in batches. */
 export class Renewer {
@@ -52,7 +52,7 @@ export class Renewer {
   private async renew(leases: Lease[]): Promise<void> {
     for (const lease of leases) this.renewing.add(lease);
     const grants = leases.map((lease) => lease.grant);
-    // The call lasts while it can save a lease, but the shortest TTL sets its pace.
+    // The call lasts as long as it can still save a lease, but no longer than the shortest TTL allows.
     const paceMs = Math.min(...grants.map(({ ttlMs }) => (DUE - MARGIN) * ttlMs), MAX_ATTEMPT_MS);
     const timeoutMs = Math.ceil(Math.min(Math.max(...grants.map(usableMs), TICK_MS), paceMs));
     const signal = this.needed ??= new Cancellation();

@@ -4,7 +4,7 @@ import * as api from "./api.js";
 import { BadRequest, HighwaterError, PREFIX } from "./errors.js";
 import type { Request } from "./http.js";
 
-/** Leaves one value to issue. */
+/** The largest value of `above`, which leaves one value to issue. */
 export const MAX_ABOVE = 1e15 - 2;
 
 type Send = <T>(request: Request<T>) => Promise<T>;
@@ -26,7 +26,10 @@ export async function ensure(send: Send, name: string, above: number): Promise<v
   throw new HighwaterError(detail, { problem: { type: `${PREFIX}sequence-exists`, detail } });
 }
 
-/** For a sequence that was deleted, or frozen before its first value, only a refusal tells the lowest start. */
+/**
+ * Starts the sequence at `start`, or at the lowest start that the cluster allows if that is higher. For a sequence that
+ * was deleted, or frozen before its first value, only a refusal reveals the lowest start.
+ */
 async function startAtLeast(send: Send, name: string, start: number): Promise<void> {
   try {
     await send(api.startSequence(name, start));

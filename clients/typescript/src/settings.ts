@@ -25,7 +25,7 @@ export interface ClientOptions {
    * `fetch` cannot be given an address. So even with true, the client switches to its own connections when it fails
    * over to another address of a name, or after a stalled DNS lookup has delayed a request by up to 0.5 s. It cannot
    * switch through a proxy, with a replaced `fetch`, outside Node.js, or if only your dispatcher has the CA or the
-   * credentials. It warns only in the last case, because it does not look the name up in the others.
+   * credentials. It warns only in the last case, because it does not look the name up in the other cases.
    */
   useFetch?: boolean;
   /**

@@ -7,7 +7,10 @@ import { BadRequest, HighwaterError } from "./errors.js";
 import type { Lease } from "./lease.js";
 import { isConflict, MysqlGuard } from "./mysql.js";
 
-/** Ends a transaction in which `work` has not started. Its cause is the error to report if no later one succeeds. */
+/**
+ * Ends a transaction in which `work` has not started. Its cause is the error to report if no later transaction
+ * succeeds.
+ */
 export class BeginAgain extends Error {}
 
 /** The statements of one transaction. */
@@ -16,15 +19,18 @@ export interface Statements {
   open(): Promise<void>;
   /** Runs before the commit, and rejects unless the transaction that presented the tokens is still open. */
   leave(): Promise<void>;
-  /** Runs before the rollback, and reports whether that transaction is still open. Rejects if it cannot tell. */
+  /** Runs before the rollback, and reports whether the transaction is still open. Rejects if it cannot tell. */
   isIntact(cause: unknown): Promise<boolean>;
-  /** Asks, in another transaction, what became of this one. Only PostgreSQL can say. */
+  /** Asks, in another transaction, what became of this transaction. Only PostgreSQL can say. */
   ask?: (run: Run) => Promise<Outcome>;
 }
 
 const HAS_FRESH_SNAPSHOTS = "current_setting('transaction_isolation') IN ('read committed', 'read uncommitted')";
 
-/** Above READ COMMITTED, a snapshot can miss a predecessor's last commit, unless the leases are sealed. */
+/**
+ * Returns the statements for PostgreSQL. Above READ COMMITTED, a snapshot can miss a predecessor's last commit, unless
+ * the leases are sealed.
+ */
 export function onPostgres(run: Run, isSealed: boolean, leases: Lease[]): Statements {
   let id: string | undefined;
 

@@ -19,15 +19,15 @@ import * as validate from "./validate.js";
 export class TestClient extends Client {
   private readonly rivals = new Map<string, Lease>();
 
-  /** Ends the lease and minimum hold of a resource now, and the first waiter gets it. Throws if it has neither. */
+  /** Ends a resource's lease and minimum hold now, and grants it to the first waiter. Throws if it has neither. */
   revoke(name: string): void {
     this.tell(name, this.memory.revoke(validate.name("resource", name)));
   }
 
   /**
    * Ends the lease on a resource, if there is one, and grants it to the holder "rival" ahead of any waiters. The
-   * rival's lease works with `fenced` and `present`, and lasts until the next `revoke` or `takeOver`. It has a
-   * `slot` if the name is that of one, such as ledger/0.
+   * rival's lease works with `fenced` and `present`, and lasts until the next `revoke` or `takeOver`. It has a `slot`
+   * if the name is a slot's name, such as ledger/0.
    */
   takeOver(name: string): Lease {
     const resource = validate.name("resource", name);
@@ -46,7 +46,7 @@ export class TestClient extends Client {
     return new MemoryCluster();
   }
 
-  /** @internal A lease can be taken between its grant and its callback, when `tell` does not know it yet. */
+  /** @internal Reports a lease that was revoked between its grant and its callback, when `tell` could not find it. */
   protected override starting({ resource, token }: Lease): void {
     if (!this.memory.find(resource, token)) this.tell(resource, token);
   }
@@ -55,7 +55,7 @@ export class TestClient extends Client {
     return this.cluster as MemoryCluster;
   }
 
-  /** Tells the resource's holders up to the given token what their next renewal would. */
+  /** Tells the holders of the resource, up to the given token, that their leases are revoked, as a renewal would. */
   private tell(resource: string, token: number): void {
     for (const lease of [...this.renewer.leases, this.rivals.get(resource)]) {
       if (lease?.resource === resource && lease.token <= token) lease.renewed(fromProblem(REVOKED) as HighwaterError);

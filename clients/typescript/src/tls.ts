@@ -19,7 +19,7 @@ export function tlsFiles(options: ClientOptions): TlsFiles | undefined {
 /** The last valid CA bundle, and the last valid pair of certificate and key. */
 export class TlsFiles {
   private pem: Files;
-  private context: object; // our declarations need no @types/node
+  private context: object; // a SecureContext, typed as object so that our declarations need no @types/node
 
   constructor(private readonly paths: Files) {
     const { ca, cert, key } = paths;
@@ -56,14 +56,14 @@ export class TlsFiles {
   }
 }
 
-/** Throws unless there are certificates and all are intact. createSecureContext would skip the others. */
+/** Throws unless the bundle has certificates and all are intact. createSecureContext would skip corrupt ones. */
 function checkBundle(pem: string): void {
   for (const block of pem.match(/-----BEGIN [^-]*CERTIFICATE.*?(?=-----BEGIN |$)/gs) ?? [pem]) {
     new X509Certificate(block);
   }
 }
 
-/** Keeps symbolic links, which Kubernetes redirects. */
+/** Makes a path absolute, but keeps symbolic links, because Kubernetes redirects them. */
 function absolute(path?: string): string | undefined {
   return path && typeof path === "string" ? resolve(path) : path;
 }

@@ -9,7 +9,7 @@ export const MAX_LIMIT = 1024;
 /** The largest token. */
 export const MAX_TOKEN = 10 ** 15 - 1;
 
-/** In bytes. A pool's name leaves room for "/1023". */
+/** The longest names of a resource and of a pool, in bytes. A pool's name leaves room for "/1023". */
 export const MAX_NAME = 512, MAX_POOL_NAME = 507;
 
 /** Rejects unknown options: ignoring `ttl`, written for `ttlMs`, would silently apply the default. */
@@ -30,7 +30,7 @@ export function milliseconds(field: string, value: number, least: number): numbe
   return Math.round(value);
 }
 
-/** Returns Infinity if there is no limit. It is not sent to the cluster, so it can exceed a day. */
+/** Validates the limit, and returns Infinity for none. It can exceed a day, because the cluster never sees it. */
 export function maxHoldMs(value: number): number {
   if (typeof value !== "number" || !(value >= 0)) {
     throw new BadRequest(`maxHoldMs must be a positive number, or 0 for no limit, not ${describe(value)}`);

@@ -6,7 +6,7 @@ import { shareOfFiles } from "./files.js";
 import { refreshInterval } from "./policy.js";
 
 const MAX_PER_NAME = 32; // each wait at the cluster costs a connection and a write per second
-const FILES_PER_WAIT = 12; // it has several connections during a failover, and other requests need some too
+const FILES_PER_WAIT = 12; // a wait has several connections during a failover, and other requests need some too
 
 /** The waits that compete for the same resources. */
 interface Line {
@@ -23,7 +23,10 @@ export class Ticket {
 
   constructor(readonly line: Line) {}
 
-  /** If other names have taken all places, the first wait of a line polls: its resource may be free. */
+  /**
+   * Whether the wait must poll. If other names have taken all places, the first wait of a line polls, because its
+   * resource may be free.
+   */
   get polls(): boolean {
     return !this.line.admitted && first(this.line.waiting) === this;
   }
@@ -45,7 +48,7 @@ export class Ticket {
 
 export class WaitRoom {
   private readonly lines = new Map<string, Line>();
-  /** The lines that lack only a free place, in the order in which they get one. */
+  /** The lines that lack only a free place, in the order in which they get places. */
   private readonly turns = new Set<Line>();
   private admitted = 0;
 
@@ -77,7 +80,7 @@ export class WaitRoom {
     this.update(line);
     if (line.admitted) return;
     if (!line.waiting.size) this.lines.delete(line.key);
-    else if (wasFirst) first(line.waiting).wake?.(); // it polls now
+    else if (wasFirst) first(line.waiting).wake?.(); // the new first wait must poll now
   }
 
   /** Gives out the free places after a change to a line. */
@@ -97,7 +100,8 @@ export class WaitRoom {
   }
 
   private updateTurn(line: Line, places: number): void {
-    // A quarter is kept for names that have no place. Otherwise a few long lines would leave all others to poll.
+    // A quarter of the places is kept for names that have none. Otherwise a few long lines would force all other names
+    // to poll.
     const mayGrow = line.admitted < MAX_PER_NAME && this.admitted < 0.75 * places;
     if (line.waiting.size && (mayGrow || !line.admitted)) this.turns.add(line);
     else this.turns.delete(line);

@@ -1,11 +1,15 @@
-// Learns whether a request has left the process. fetch does not tell, but its implementation in Node.js publishes it.
+// Learns whether a request has left the process. fetch has no API for this, but Node.js publishes it on diagnostics
+// channels.
 
 import { channel } from "node:diagnostics_channel";
 
 export interface Progress {
-  /** Attempts that the HTTP library has accepted, and will report on. */
+  /** The number of attempts that the HTTP library has accepted, and will report on. */
   observed: number;
-  /** Whether fetch has reported an attempt. It accepts no other during a TLS handshake, but reports any that it sends. */
+  /**
+   * Whether fetch has reported an attempt. During a TLS handshake fetch accepts no further attempt, but it reports
+   * every attempt that it sends.
+   */
   fetchReports: boolean;
   written: boolean;
 }
@@ -24,7 +28,7 @@ function listen(name: string, update: (progress: Progress) => void): object {
   return source;
 }
 
-const channels: object[] = []; // referenced, or they would be collected
+const channels: object[] = []; // a channel without a reference would be garbage collected
 
 export function watch(key: string): Progress {
   if (!channels.length) channels.push(
