@@ -47,13 +47,13 @@ public interface Client extends AutoCloseable {
    * called.
    *
    * <p>Every host calls this with the same run. They take turns until the work returns on one of
-   * them, with its lease held and its thread not interrupted. That leaves the lease {@code
+   * them, with its lease held and its thread not interrupted. A success leaves the lease {@code
    * NAME/.done/RUN} for 24 hours, as {@code highwater lock --once} does. If the success cannot be
    * recorded, a warning is logged, and another host may repeat the run.
    *
    * @param run the name of this run, such as today's date
-   * @param options with a wait that covers the other hosts' attempts, and without a minimum hold, a
-   *     limit or a reservation
+   * @param options the terms of the lease, with a wait that covers the other hosts' attempts, and
+   *     without a minimum hold, a limit or a reservation
    * @throws LeaseHeldException if the wait ran out, and no host has succeeded yet
    * @throws LeaseLostException if the lease was lost before the work returned
    * @throws UnsupportedOperationException in your own implementation of this interface, unless it
@@ -76,7 +76,7 @@ public interface Client extends AutoCloseable {
    * @param ttl 1 s to 24 h. Nobody renews a reservation, so it must cover the job's time in its
    *     queue
    * @param holder the holder's name, or null for the client's
-   * @param metadata as for {@link HoldOptions#metadata(Map)}
+   * @param metadata JSON to store with the reservation, as for {@link HoldOptions#metadata(Map)}
    * @throws LeaseHeldException if the resource is reserved or held
    * @throws UnsupportedOperationException in your own implementation of this interface, unless it
    *     overrides this method
@@ -86,8 +86,8 @@ public interface Client extends AutoCloseable {
   }
 
   /**
-   * Gives up a reservation. It is no error if that has already been released or replaced, or has
-   * expired.
+   * Gives up a reservation. A reservation that was already released or replaced, or has expired, is
+   * not an error.
    *
    * @throws LeaseLostException if the token was never issued for this resource
    * @throws UnsupportedOperationException in your own implementation of this interface, unless it
@@ -110,7 +110,7 @@ public interface Client extends AutoCloseable {
 
   /**
    * Makes a sequence's next value exceed {@code above}. It starts a sequence that is missing or
-   * frozen, and never changes a live one. Many processes can call it at once.
+   * frozen, and never changes a live sequence. Many processes can call it at once.
    *
    * @param above the highest value in your own data, or 0
    * @throws HighwaterException with the code {@code sequence-exists} if a live sequence would next
@@ -125,7 +125,7 @@ public interface Client extends AutoCloseable {
   /**
    * Checks that a node is ready to serve requests. This does not check the API key.
    *
-   * @throws UnavailableException if none is ready within the timeout
+   * @throws UnavailableException if no node is ready within the timeout
    */
   void ping(Duration timeout);
 
@@ -135,7 +135,7 @@ public interface Client extends AutoCloseable {
   /**
    * Cancels all calls with {@link ClientClosedException}, and stops the client's threads.
    *
-   * <p>Close leases first. One that is still open is reported lost, and its holder has 3 s to
+   * <p>Close leases first. A lease that is still open is reported lost, and its holder has 3 s to
    * release it. Otherwise it is left to expire, because its work may still be running.
    */
   @Override

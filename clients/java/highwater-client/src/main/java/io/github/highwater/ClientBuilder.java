@@ -76,7 +76,7 @@ public final class ClientBuilder {
 
   /**
    * Sets the PEM bundle that verifies the nodes. The default is {@code HIGHWATER_TLS_CA}, or the
-   * JVM's roots. Each new connection uses the current TLS files, or else the last valid ones.
+   * JVM's roots. Each new connection uses the current TLS files, or else their last valid contents.
    */
   public ClientBuilder tlsCa(Path file) {
     tlsCa = PemSource.file(Objects.requireNonNull(file, "tlsCa"));

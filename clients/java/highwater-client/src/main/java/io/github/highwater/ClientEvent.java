@@ -5,11 +5,11 @@ import java.time.Duration;
 /**
  * A sign of trouble. Fields that do not apply to its kind are null or 0.
  *
- * @param endpoint for a retry or failover
- * @param resource for a late renewal or loss
- * @param token for a late renewal or loss
+ * @param endpoint for a retry or failover: the URL of the endpoint
+ * @param resource for a late renewal or loss: the lease's resource
+ * @param token for a late renewal or loss: the lease's fencing token
  * @param remaining for a late renewal: the time until the lease expires
- * @param cause for a loss, and for a retry after a failure
+ * @param cause for a loss, and for a retry after a failure: the error that caused the event
  * @param dropped how many events were discarded before this one, because the listener was slow
  */
 public record ClientEvent(

@@ -122,7 +122,7 @@ public final class HoldOptions {
    * finished, so check under the lease whether the work is done.
    *
    * @param token what {@link Client#reserve} returned
-   * @throws IllegalArgumentException together with {@link #limit(int)}
+   * @throws IllegalArgumentException if {@link #limit(int)} is also set
    */
   public HoldOptions replacing(long token) {
     Validate.token("replacing", token);
@@ -134,7 +134,7 @@ public final class HoldOptions {
     return replacing == 0 ? OptionalLong.empty() : OptionalLong.of(replacing);
   }
 
-  /** Makes the name a pool of 1 to 1,024 slots. The lease is on the lowest free one. */
+  /** Makes the name a pool of 1 to 1,024 slots. The lease is on the lowest free slot. */
   public HoldOptions limit(int limit) {
     Validate.count("limit", limit, Validate.MAX_LIMIT);
     return new HoldOptions(
@@ -160,7 +160,7 @@ public final class HoldOptions {
 
   /**
    * Stores up to 4 KiB of JSON with the lease. Values may be strings, numbers, booleans, null, and
-   * collections or maps of those.
+   * collections or maps of such values.
    */
   public HoldOptions metadata(Map<String, ?> metadata) {
     Map<String, Object> copy = Validate.metadata(metadata);

@@ -36,7 +36,7 @@ public interface Lease extends AutoCloseable {
   /**
    * Restarts {@link HoldOptions#maxHold}, which then limits the time between two calls instead of
    * the whole job. Under ShedLock, it restarts {@code lockAtMostFor}. Sends no request. Does
-   * nothing without such a limit, or once it has passed.
+   * nothing without such a limit, or once the limit has run out.
    */
   default void progress() {}
 

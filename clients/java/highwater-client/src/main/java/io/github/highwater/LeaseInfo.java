@@ -6,7 +6,7 @@ import java.util.Map;
 /**
  * A lease as the cluster reported it. It may have ended since.
  *
- * @param remaining how long it lasts without another renewal
+ * @param remaining how long the lease lasts without another renewal
  * @param metadata the holder's JSON object, or an empty map
  */
 public record LeaseInfo(

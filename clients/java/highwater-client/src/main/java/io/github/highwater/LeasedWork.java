@@ -3,7 +3,7 @@ package io.github.highwater;
 /**
  * The work of {@link Client#runOnce}.
  *
- * @param <E> its checked exception, if any
+ * @param <E> the checked exception that the work throws, if any
  */
 @FunctionalInterface
 public interface LeasedWork<E extends Exception> {

@@ -27,7 +27,7 @@ public final class StaleTokenException extends LeaseLostException {
     return token;
   }
 
-  /** Returns the highest token that the guard has accepted, or 0 if it did not report that. */
+  /** Returns the highest token that the guard has accepted, or 0 if the guard did not report it. */
   public long highWater() {
     return highWater;
   }

@@ -5,7 +5,9 @@ import io.github.highwater.internal.net.SmallFiles;
 import java.io.IOException;
 import java.nio.file.Path;
 
-/** The API key or token that requests present: a fixed one, or the last valid content of a file. */
+/**
+ * The API key or token that requests present: a fixed value, or the last valid content of a file.
+ */
 public final class ApiKey {
   private static final double MAX_AGE_MS = 1000;
 
@@ -18,7 +20,7 @@ public final class ApiKey {
     this.value = value;
   }
 
-  /** An empty string stands for no API key. */
+  /** Returns a key that never changes. An empty string stands for no API key. */
   public static ApiKey fixed(String key) {
     if (!key.strip().matches("[!-~]*")) {
       throw new IllegalArgumentException(
@@ -48,7 +50,7 @@ public final class ApiKey {
     return value;
   }
 
-  /** Makes the next request read the file. Returns false if there is none. */
+  /** Makes the next request read the file. Returns false if the key has no file. */
   boolean expire() {
     readAt = Double.NEGATIVE_INFINITY;
     return file != null;

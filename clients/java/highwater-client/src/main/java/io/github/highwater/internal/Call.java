@@ -20,11 +20,12 @@ import java.util.function.Consumer;
  * Runs the attempts of one request on its Schedule. It adds queueing, timers, errors and events.
  */
 final class Call<T> {
-  static final double MAX_ATTEMPT_MS = 16_000; // above a node's time to report an unknown outcome
-  // Above the time that a node holds a wait.
+  // Longer than a node takes to report an unknown outcome.
+  static final double MAX_ATTEMPT_MS = 16_000;
+  // Longer than a node holds a waiting request.
   private static final double MAX_WAIT_ATTEMPT_MS = 75_000;
   private static final int MAX_OPEN_WAITING = 4;
-  // A wait's time in its lane, to spread out bursts.
+  // How long a wait keeps its place in the lane, which spreads out a burst of waits.
   private static final double WAIT_PLACE_MS = 200;
   private static final double REFRESH_GRACE_MS = 5000;
 
@@ -48,7 +49,8 @@ final class Call<T> {
   private boolean started;
   private boolean ended;
   private int firstEndpoint;
-  private int position; // in the resource's queue; 0 before the first wait-again
+  // The position in the resource's queue, or 0 before the first wait-again response.
+  private int position;
   private HighwaterException latest;
   private HighwaterException best; // the most informative error
 
@@ -74,14 +76,14 @@ final class Call<T> {
     lane.enter(this);
   }
 
-  /** Is called when the lane has a place. */
+  /** Starts the call when the lane has a place for it, unless too little time is left. */
   void begin() {
     double now = Loop.now();
     double queuedMs = Math.floor(now - began);
     double leftMs = limitMs - queuedMs;
     if (leftMs <= 0
         || (request.kind() == CallKind.WRITE && !cluster.health.admit(now, queuedMs, leftMs))) {
-      deadline.set(0); // ending here would recurse through the whole lane
+      deadline.set(0); // ending the call here would recurse through the whole lane
       return;
     }
     if (waits) {
@@ -144,9 +146,9 @@ final class Call<T> {
   }
 
   /**
-   * Each attempt resets the waiter's deadline. If a refresh is certain to follow, that deadline is
-   * soon after it. A frozen process stays connected, so it would otherwise be granted the lease and
-   * block the queue for a TTL.
+   * Returns the wait that an attempt asks the node for. Each attempt resets the waiter's deadline.
+   * If a refresh is certain to follow, the deadline is soon after that refresh. A frozen process
+   * stays connected, so it would otherwise be granted the lease and block the queue for a TTL.
    */
   private long waitMs(Attempt attempt) {
     double leftMs = Math.max(request.waitMs() - Math.floor(attempt.sent() - began), 0);

@@ -54,7 +54,7 @@ public final class Callers {
     return Objects.requireNonNullElseGet(promise.poll(), () -> Result.failed(closed()));
   }
 
-  /** Asks closing to wait for a matching {@link #leave}. */
+  /** Registers a user of the client. Closing waits for the matching {@link #leave}. */
   void enter() {
     users.incrementAndGet();
   }
@@ -65,7 +65,7 @@ public final class Callers {
     }
   }
 
-  /** Cancels all calls. Returns true the first time, and that thread must then call stop. */
+  /** Cancels all calls. Returns true only to the first caller, which must then call stop. */
   synchronized boolean cancelAll() {
     if (drained != null) {
       return false;
@@ -75,7 +75,10 @@ public final class Callers {
     return true;
   }
 
-  /** Waits for all users to leave, up to a limit, and then ends their cleanup too. */
+  /**
+   * Waits for all users to leave, up to a limit, and then wakes any thread that is still waiting in
+   * {@link #join}.
+   */
   void stop(double limitMs) {
     park(() -> users.get() == 0, limitMs);
     stopped = true;

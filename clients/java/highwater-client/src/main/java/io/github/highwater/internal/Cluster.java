@@ -11,7 +11,7 @@ import java.util.function.Consumer;
 /** Sends requests to real nodes, and has the state that their calls share. */
 public final class Cluster implements Sender {
   private static final int PLACES = 32; // calls in progress per lane
-  // A slow disk commits many writes as fast as few.
+  // A slow disk commits many writes in the same time as a few.
   private static final int PLACES_WHILE_SLOW = 128;
 
   final Context context;
@@ -19,7 +19,9 @@ public final class Cluster implements Sender {
   final Health health;
   final Pacer pacer;
   int waits;
-  int openAttempts; // of all calls but waits, which have their own share of the file descriptors
+  // The number of open attempts, except those of waits, which have their own share of the file
+  // descriptors.
+  int openAttempts;
 
   private final Routes routes;
   private final int maxPlaces = FileLimit.share(16);
@@ -54,7 +56,9 @@ public final class Cluster implements Sender {
     health.resize(routes.update());
   }
 
-  /** Reports whether a call that has an open attempt may use a file descriptor for another. */
+  /**
+   * Reports whether a call that has an open attempt may use a file descriptor for another attempt.
+   */
   boolean canSpareFile(CallKind kind) {
     return switch (kind) {
       case RENEWAL, WAIT -> true;

@@ -12,7 +12,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 
-/** The client, on top of real nodes or the testing kit's. */
+/** The client. It sends requests to real nodes, or to the testing kit's cluster in memory. */
 public final class DefaultClient implements Client {
   /** The timeout after a cancellation or a loss, when the cluster may be unreachable. */
   static final double CLEANUP_MS = 3000;
@@ -152,7 +152,7 @@ public final class DefaultClient implements Client {
     return new Pending<>(context, sender, request, limitMs);
   }
 
-  /** Starts renewing a grant, until maxHold has passed unless that is zero. */
+  /** Starts renewing a grant. Renewal stops when maxHold has passed, unless maxHold is zero. */
   HeldLease adopt(Grant grant, Duration maxHold, Runnable afterRelease) {
     HeldLease adopted =
         new HeldLease(

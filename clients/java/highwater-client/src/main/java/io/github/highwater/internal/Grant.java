@@ -5,7 +5,8 @@ import java.util.OptionalInt;
 /**
  * A lease as it was last granted or renewed.
  *
- * @param sent started before the node responded, so the deadline never outlasts the cluster's
+ * @param sent a stopwatch that was started before the node responded, so that the deadline never
+ *     outlasts the cluster's
  */
 public record Grant(
     String resource,
@@ -15,11 +16,13 @@ public record Grant(
     long ttlMs,
     long remainingMs,
     Stopwatch sent) {
-  // Fractions of the TTL that are left.
-  static final double NEARLY_DUE = 7 / 8.0; // it is renewed if it can share a request
+  // Thresholds for the fraction of the TTL that is left. A lease that is nearly due is renewed
+  // early if it can share a request.
+  static final double NEARLY_DUE = 7 / 8.0;
   static final double DUE = 3 / 4.0;
   static final double LATE = 1 / 2.0;
-  static final double MARGIN = 1 / 8.0; // it counts as lost; this covers drift and the time to stop
+  // The lease counts as lost. The margin covers clock drift and the time to stop the work.
+  static final double MARGIN = 1 / 8.0;
 
   /** Returns the fraction of the TTL that is left. */
   double left() {

@@ -23,7 +23,7 @@ public final class HeldLease implements Lease {
   private final HoldLimit limit; // null for none
   private volatile Grant grant;
 
-  // The loop takes this lock, so it is not the lease's own, which the application could hold.
+  // The loop takes this lock, so it is not the lease's monitor, which the application could hold.
   private final Object lock = new Object();
   private final List<Consumer<? super LeaseLostException>> lossActions = new ArrayList<>();
   private boolean handedOver;
@@ -94,7 +94,10 @@ public final class HeldLease implements Lease {
     progressAction.run();
   }
 
-  /** Lets a limit that is kept elsewhere follow {@link #progress}. Replaces an earlier action. */
+  /**
+   * Sets an action that runs at each {@link #progress}, for a limit that is kept elsewhere.
+   * Replaces an earlier action.
+   */
   public void onProgress(Runnable action) {
     progressAction = action;
   }
@@ -168,7 +171,7 @@ public final class HeldLease implements Lease {
     return grant;
   }
 
-  /** Checks the lease just before the caller receives it. From then on, it causes events. */
+  /** Checks the lease just before the caller receives it. From then on, the lease causes events. */
   void handOver() {
     synchronized (lock) {
       check();
@@ -194,7 +197,9 @@ public final class HeldLease implements Lease {
     return new LeaseLostException("the lease on " + resource() + " " + how, cause);
   }
 
-  /** Returns true the first time. The loss cannot change after that. */
+  /**
+   * Marks the lease as released, and returns true the first time. No loss is recorded afterwards.
+   */
   private boolean stopRenewing() {
     synchronized (lock) {
       boolean first = isHeld() || !released;
@@ -208,7 +213,10 @@ public final class HeldLease implements Lease {
     return loss == null;
   }
 
-  /** Returns a new exception, since try-with-resources cannot suppress one in favour of itself. */
+  /**
+   * Returns the reason why the lease has ended. The exception is new each time, because
+   * try-with-resources cannot add an exception to itself as suppressed.
+   */
   private LeaseLostException whyEnded() {
     if (loss instanceof StaleTokenException stale) {
       return new StaleTokenException(

@@ -138,7 +138,7 @@ final class Hold {
   /**
    * Throws LeaseLostException if the grant cannot be used.
    *
-   * @param use takes the grant, and what to run once that is released
+   * @param use takes the grant, and an action to run once the grant is released
    */
   private <T> T acquire(double forMs, BiFunction<Grant, Runnable, T> use) {
     callers.checkCancelled();
@@ -176,7 +176,10 @@ final class Hold {
     }
   }
 
-  /** A call that has reached its timeout must not keep its caller any longer. */
+  /**
+   * Withdraws on a worker, because a call that has reached its timeout must not block its caller
+   * any longer.
+   */
   private void withdrawInBackground(Request<Result<Grant>> request) {
     callers.enter();
     client
@@ -191,7 +194,10 @@ final class Hold {
         });
   }
 
-  /** The deadline counts from the start of the attempt, so a long wait leaves little of the TTL. */
+  /**
+   * Renews a new grant if that is due. The TTL counts from the start of the attempt, so a long wait
+   * leaves little of the TTL.
+   */
   private Grant refresh(Grant granted) {
     Grant grant = granted;
     try {
@@ -218,7 +224,8 @@ final class Hold {
       lease.handOver();
       return true;
     } catch (RuntimeException e) {
-      // A guard whose mark is above the cluster's tokens rejects a live lease, and the next too.
+      // A guard whose mark is above the cluster's tokens rejects a live lease, and would reject the
+      // next lease too.
       boolean ended = !lease.isHeld() && !(e instanceof StaleTokenException);
       boolean atLimit = lease.isAtLimit();
       boolean wasLive = lease.discard();
@@ -243,12 +250,18 @@ final class Hold {
     }
   }
 
-  /** A node drops a waiter that it has not heard from, and reports that like a timeout. */
+  /**
+   * Reports whether the error ended the wait before its time was up. A node drops a waiter that it
+   * has not heard from, and reports the drop like a timeout.
+   */
   private boolean cutShortBy(HighwaterException error) {
     return error instanceof LeaseHeldException && leftMs() > SLACK_MS;
   }
 
-  /** LeaseHeldException would then wrongly say that another worker has the job. */
+  /**
+   * Reports whether the minimum hold of the job's own reservation caused the refusal.
+   * LeaseHeldException would then wrongly say that another worker has the job.
+   */
   private boolean isKeptOutByReservation(HighwaterException refusal) {
     if (options.replacing().isEmpty()
         || !Json.string(refusal.problem(), "reason").equals("min-hold")) {

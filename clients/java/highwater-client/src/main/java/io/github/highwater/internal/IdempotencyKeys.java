@@ -11,7 +11,7 @@ final class IdempotencyKeys {
 
   /**
    * Returns the Unix time in milliseconds, in base 36, followed by 120 random bits. Nodes store
-   * keys in order, so the time keeps recent ones together.
+   * keys in order, so the time keeps recent keys together.
    */
   static String next() {
     byte[] random = new byte[15];

@@ -44,13 +44,13 @@ public final class Json {
     return text.toString();
   }
 
-  /** Returns the value if it is an object, and otherwise an empty one. */
+  /** Returns the value if it is an object, and otherwise an empty map. */
   @SuppressWarnings("unchecked") // the keys of JSON objects are strings
   public static Map<String, Object> object(Object value) {
     return value instanceof Map<?, ?> map ? (Map<String, Object>) map : Map.of();
   }
 
-  /** Returns a field if it is an array, and otherwise an empty one. */
+  /** Returns a field if it is an array, and otherwise an empty list. */
   public static List<?> array(Map<String, Object> object, String field) {
     return object.get(field) instanceof List<?> list ? list : List.of();
   }
@@ -60,7 +60,7 @@ public final class Json {
     return object.get(field) instanceof Number number ? number.longValue() : 0;
   }
 
-  /** Returns a field if it is a string, and otherwise an empty one. */
+  /** Returns a field if it is a string, and otherwise an empty string. */
   public static String string(Map<String, Object> object, String field) {
     return object.get(field) instanceof String string ? string : "";
   }

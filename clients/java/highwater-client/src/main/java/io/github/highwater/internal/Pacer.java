@@ -15,7 +15,7 @@ final class Pacer {
   private final Executor loop;
   private final Set<Runnable> continuing = new LinkedHashSet<>();
   private final Set<Runnable> fresh = new LinkedHashSet<>();
-  private int started; // in this turn
+  private int started; // the attempts that have started in this turn
 
   Pacer(Executor loop) {
     this.loop = loop;

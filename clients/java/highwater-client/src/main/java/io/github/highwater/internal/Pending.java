@@ -15,7 +15,7 @@ final class Pending<T> {
     context.loop().execute(() -> cancel = sender.send(request, timeoutMs, result::complete));
   }
 
-  /** Returns the value. If the caller is cancelled, so is the request. */
+  /** Returns the value. If the caller is cancelled, this cancels the request too. */
   T await() {
     try {
       return context.callers().await(result, Schedule.NEVER).get();

@@ -8,9 +8,10 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 
-/** Releases leases. Those that reach the loop together share a request. */
+/** Releases leases. Releases that reach the loop together share a request. */
 final class Releaser {
-  private static final int MAX_REQUESTS = 16; // beyond these, releases wait to form a larger batch
+  // With this many requests in progress, further releases wait to form a larger batch.
+  private static final int MAX_REQUESTS = 16;
   private static final double MAX_DELAY_MS = 250;
 
   private record Release(Grant grant, Promise<Result<Grant>> result) {}

@@ -71,7 +71,8 @@ final class Renewer {
 
   private void renew(List<HeldLease> batch) {
     List<Grant> grants = batch.stream().map(HeldLease::grant).toList();
-    // The call lasts while it can save a lease, but the shortest TTL sets its pace.
+    // The call lasts as long as it can still save a lease, but no longer than the shortest TTL
+    // allows.
     long shortestTtl = grants.stream().mapToLong(Grant::ttlMs).min().orElseThrow();
     double paceMs = Math.min((Grant.DUE - Grant.MARGIN) * shortestTtl, Call.MAX_ATTEMPT_MS);
     double usableMs = grants.stream().mapToDouble(Grant::usableMs).reduce(TICK_MS, Math::max);

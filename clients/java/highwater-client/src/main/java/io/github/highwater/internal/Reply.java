@@ -19,7 +19,8 @@ import java.util.Set;
 
 /** The result of an attempt, and what it proves. A success counts as DECIDED. */
 record Reply<T>(Result<T> result, Verdict verdict) {
-  // These reflect every earlier attempt. Others can precede the lookup of the idempotency key.
+  // These refusals take every earlier attempt into account. A node can send other refusals before
+  // it has looked up the idempotency key.
   private static final Set<String> DECIDED =
       Set.of(
           "lease-held",
@@ -99,7 +100,10 @@ record Reply<T>(Result<T> result, Verdict verdict) {
     return new Reply<>(Result.failed(error), new Verdict(outcome, bounded, 0));
   }
 
-  /** A date counts from the response's Date header, if it has one. */
+  /**
+   * Returns the Retry-After header in milliseconds. A date counts from the response's Date header,
+   * if it has one.
+   */
   private static double retryAfter(Response response) {
     String text = response.header("retry-after");
     return text.matches("\\d+")

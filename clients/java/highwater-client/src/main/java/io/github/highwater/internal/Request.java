@@ -7,9 +7,9 @@ import java.util.function.BiFunction;
 /**
  * A call of the HTTP API.
  *
- * @param body null for none; each attempt adds its own wait_ms
- * @param idempotencyKey null for none
- * @param waitMs may be infinite
+ * @param body the JSON body, or null for none; each attempt adds its own wait_ms
+ * @param idempotencyKey the Idempotency-Key header, or null for none
+ * @param waitMs how long the call may wait, which may be infinite
  * @param queues whether the node is asked to wait; otherwise the wait only outlasts an outage
  * @param decoder takes a response and the stopwatch of its attempt, and throws
  *     IllegalArgumentException if the response does not match the request
@@ -24,7 +24,10 @@ public record Request<T>(
     boolean queues,
     BiFunction<Map<String, Object>, Stopwatch, T> decoder) {
 
-  /** Repeating an acquire without a wait leaves the queue, or reveals a grant to release. */
+  /**
+   * Returns this acquire without a wait. Sending it leaves the queue, or reveals a grant to
+   * release.
+   */
   Request<T> withdrawal() {
     return new Request<>(CallKind.RELEASE, method, path, body, idempotencyKey, 0, false, decoder);
   }

@@ -12,7 +12,7 @@ public record Result<T>(T value, HighwaterException error) {
     return new Result<>(null, error);
   }
 
-  /** Merges the failure of a request with that of the operation inside it. */
+  /** Merges the failure of a request with the failure of the operation inside it. */
   static <T> Result<T> flatten(Result<Result<T>> outer) {
     return outer.error() == null ? outer.value() : failed(outer.error());
   }

@@ -11,9 +11,15 @@ import java.util.List;
 import java.util.Map;
 import java.util.function.Supplier;
 
-/** What the retry policy calls endpoints: one route for each address of each endpoint's name. */
+/**
+ * One route for each address of each endpoint's name. The retry policy calls each route an
+ * endpoint.
+ */
 final class Routes {
-  /** Waits have their own pool, so that they cannot take the connection that a renewal needs. */
+  /**
+   * One address of an endpoint. Waits have their own pool, so that they cannot take the connection
+   * that a renewal needs.
+   */
   record Route(Endpoint endpoint, Pool waits, Pool others) {}
 
   /** The routes of an endpoint by slot, including slots that no longer have an address. */
@@ -24,7 +30,8 @@ final class Routes {
   private final Map<String, Host> hosts = new HashMap<>();
   private final List<Slots> endpoints = new ArrayList<>();
   private final List<Route> current = new ArrayList<>();
-  private final int idleFiles = FileLimit.share(8); // for one kind of pool, on all routes together
+  // The most idle connections for one kind of pool, on all routes together.
+  private final int idleFiles = FileLimit.share(8);
 
   Routes(Context context, List<Endpoint> endpoints, Tls tls) {
     this.context = context;
@@ -42,15 +49,15 @@ final class Routes {
     hosts.values().forEach(Host::refresh);
   }
 
-  /** Returns the route of an attempt, which may have been planned when there were more. */
+  /** Returns the route of an attempt, which may have been planned when there were more routes. */
   Route of(Attempt attempt) {
     return current.get(attempt.endpoint() % current.size());
   }
 
   /**
-   * Follows the latest lookups, and returns the number of routes. The first route of every endpoint
-   * comes before the second of any, because two addresses of a name are more likely than two
-   * endpoints to lead to the same node.
+   * Rebuilds the routes from the latest name lookups, and returns their number. The first route of
+   * every endpoint comes before the second of any, because two addresses of a name are more likely
+   * than two endpoints to lead to the same node.
    */
   int update() {
     current.clear();

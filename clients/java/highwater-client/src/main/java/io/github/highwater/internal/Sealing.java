@@ -49,7 +49,10 @@ final class Sealing {
             null);
   }
 
-  /** Returns false after the limit. It uses a worker, because JDBC calls ignore interrupts. */
+  /**
+   * Runs the sealer once, and returns false if the limit passes first. The sealer runs on a worker,
+   * because JDBC calls ignore interrupts.
+   */
   private static boolean tryOnce(Context context, Sealer sealer, Lease lease, long limitMs) {
     Promise<Boolean> finished = new Promise<>();
     AtomicReference<Throwable> failure = new AtomicReference<>();

@@ -38,8 +38,9 @@ record SequenceStarter(DefaultClient client, String name) {
   }
 
   /**
-   * For a sequence that was deleted, or frozen before its first value, only a refusal tells the
-   * lowest start.
+   * Starts the sequence at the given value, or at the lowest start that the cluster allows if that
+   * is higher. For a sequence that was deleted, or frozen before its first value, only a refusal
+   * reveals the lowest start.
    */
   private void startAtLeast(long start) {
     try {

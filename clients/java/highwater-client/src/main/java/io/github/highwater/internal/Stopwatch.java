@@ -8,7 +8,10 @@ public record Stopwatch(double monotonic, long wall) {
     return new Stopwatch(Loop.now(), System.currentTimeMillis());
   }
 
-  /** The monotonic clock misses system suspend, and the wall clock can be set back. */
+  /**
+   * Returns the larger of the two clocks' readings, because the monotonic clock misses system
+   * suspend, and the wall clock can be set back.
+   */
   double elapsedMs() {
     return Math.max(Loop.now() - monotonic, (double) (System.currentTimeMillis() - wall));
   }

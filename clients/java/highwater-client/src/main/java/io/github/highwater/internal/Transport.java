@@ -52,7 +52,10 @@ final class Transport {
     return exchange;
   }
 
-  /** Everything before the body was validated or escaped, and so is printable ASCII. */
+  /**
+   * Encodes an HTTP request. Everything before the body was validated or escaped, and so is
+   * printable ASCII.
+   */
   private byte[] encode(Endpoint endpoint, Request<?> request, long waitMs) {
     StringBuilder text = new StringBuilder(512);
     text.append(request.method()).append(' ').append(endpoint.prefix()).append(request.path());
@@ -77,7 +80,10 @@ final class Transport {
     return text.append("\r\n\r\n").append(json).toString().getBytes(UTF_8);
   }
 
-  /** Only warns, because a recovery or a rebuild also changes the ID. */
+  /**
+   * Warns if two endpoints report different cluster IDs. It is not an error, because a recovery or
+   * a rebuild also changes the ID.
+   */
   private void compareClusters(String url, String id) {
     if (id.isEmpty() || id.equals(clusterIds.put(url, id))) {
       return;

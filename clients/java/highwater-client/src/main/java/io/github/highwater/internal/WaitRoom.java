@@ -11,12 +11,16 @@ import java.util.Set;
  * for each name. Thread-safe.
  */
 final class WaitRoom {
-  private static final int MAX_PER_NAME = 32; // each costs a connection, and a write per second
+  // Each wait at the cluster costs a connection, and a write per second.
+  private static final int MAX_PER_NAME = 32;
 
   /** What a wait does next. */
   enum Turn {
     WAIT_HERE,
-    /** Other names have taken all places, but this one's resource may be free. */
+    /**
+     * Ask without queueing: other names have taken all places, but this wait's resource may be
+     * free.
+     */
     POLL,
     WAIT_AT_CLUSTER
   }
@@ -51,7 +55,8 @@ final class WaitRoom {
 
   private final int places;
   private final Map<String, Line> lines = new HashMap<>();
-  private final Set<Line> next = new LinkedHashSet<>(); // those that lack only a place, in order
+  // The lines that lack only a free place, in the order in which they get places.
+  private final Set<Line> next = new LinkedHashSet<>();
   private int admitted;
 
   WaitRoom(int places) {
@@ -93,7 +98,7 @@ final class WaitRoom {
     if (line.admitted == 0 && line.waiting.isEmpty()) {
       lines.remove(line.key);
     } else if (line.admitted == 0 && wasFirst) {
-      first(line.waiting).wake(); // it polls now
+      first(line.waiting).wake(); // the new first wait must poll now
     }
   }
 
@@ -114,7 +119,8 @@ final class WaitRoom {
   }
 
   private void updateNext(Line line) {
-    // A quarter is kept for names without a place, so that a few long lines cannot take all.
+    // A quarter of the places is kept for names that have none, so that a few long lines cannot
+    // take all places.
     boolean mayGrow = line.admitted < MAX_PER_NAME && admitted < 0.75 * places;
     if (!line.waiting.isEmpty() && (mayGrow || line.admitted == 0)) {
       next.add(line);

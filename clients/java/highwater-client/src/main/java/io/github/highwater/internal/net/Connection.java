@@ -73,7 +73,10 @@ final class Connection {
     }
   }
 
-  /** Also runs for an idle connection, to notice that the server has closed it. */
+  /**
+   * Writes and reads what it can. It also runs for an idle connection, to notice that the server
+   * has closed the connection.
+   */
   private void transfer() {
     ByteBuffer output = exchange == null ? NOTHING : exchange.request;
     IOException error = null;

@@ -15,7 +15,7 @@ import java.util.List;
 import java.util.Queue;
 import java.util.function.Consumer;
 
-/** Connects to the address in a host's slot, or to another if that one does not accept. */
+/** Connects to the address in a host's slot, or to another address if the first does not accept. */
 final class Dial {
   private static final double STAGGER_MS = 250;
 

@@ -16,7 +16,10 @@ public final class Exchange {
   private final BiConsumer<IOException, Boolean> failed;
   private boolean finished;
 
-  /** One callback runs, in a later step of the loop. An error comes with {@link #sent()}. */
+  /**
+   * Creates an exchange. One of the two callbacks runs, in a later step of the loop. The callback
+   * for an error also receives {@link #sent()}.
+   */
   public Exchange(
       byte[] request, Consumer<Response> responded, BiConsumer<IOException, Boolean> failed) {
     this.request = ByteBuffer.wrap(request);

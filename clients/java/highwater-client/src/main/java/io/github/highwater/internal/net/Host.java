@@ -32,7 +32,7 @@ public final class Host {
     this.name = name;
   }
 
-  /** Starts a lookup, unless one is running or the address cannot change. */
+  /** Starts a lookup, unless a lookup is running or the address cannot change. */
   public void refresh() {
     if (resolving || (!addresses.isEmpty() && LITERAL.matcher(name).matches())) {
       return;
@@ -52,7 +52,10 @@ public final class Host {
     }
   }
 
-  /** Runs an action once {@link #addresses} is as fresh as it is worth waiting for. */
+  /**
+   * Runs an action once the name has been looked up. If earlier addresses are known, it waits for
+   * at most GRACE_MS.
+   */
   void whenResolved(Runnable action) {
     waiting.add(action);
     refresh();
@@ -71,8 +74,9 @@ public final class Host {
   }
 
   /**
-   * Returns a slot's address, and then the others to try if it does not accept a connection. Those
-   * go backwards, so that the next slot, which a failover uses, does not lead to the same node.
+   * Returns a slot's address, and then the others to try if it does not accept a connection. The
+   * others are in descending order, so that the next slot, which a failover uses, does not lead to
+   * the same node.
    */
   List<InetAddress> addresses(int slot) {
     List<InetAddress> ordered = new ArrayList<>(addresses);

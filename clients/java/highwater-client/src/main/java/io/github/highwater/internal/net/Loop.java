@@ -27,7 +27,7 @@ public final class Loop implements Executor {
   private long scheduled;
   private volatile boolean stopped;
 
-  /** Shared by all reads. It has room for the largest TLS record. */
+  /** The buffer that all reads share. It has room for the largest TLS record. */
   final ByteBuffer buffer = ByteBuffer.allocate(64 << 10);
 
   public Loop(Threads threads) {
@@ -90,7 +90,10 @@ public final class Loop implements Executor {
     closeQuietly(selector);
   }
 
-  /** Every lease and caller depends on this thread, and an OutOfMemoryError may pass. */
+  /**
+   * Logs a failure and lets the loop continue. Every lease and caller depends on this thread, and
+   * an OutOfMemoryError may be temporary.
+   */
   private void survive(Throwable failure) {
     LockSupport.parkNanos(TimeUnit.MILLISECONDS.toNanos(10));
     try {
@@ -101,7 +104,8 @@ public final class Loop implements Executor {
   }
 
   private void turn() throws IOException {
-    Thread.interrupted(); // only stop() ends the loop, and select() would spin
+    // Clears an interrupt, which would make select() spin. Only stop() ends the loop.
+    Thread.interrupted();
     double delay = timers.isEmpty() ? 60_000 : timers.first().due - now();
     if (delay <= 0 || !tasks.isEmpty()) {
       selector.selectNow();
@@ -135,7 +139,7 @@ public final class Loop implements Executor {
       this.action = action;
     }
 
-    /** Replaces any earlier setting. The delay may be infinite. */
+    /** Runs the action after the delay, which may be infinite. Replaces any earlier setting. */
     public void set(double delayMs) {
       cancel();
       if (Double.isFinite(delayMs)) {

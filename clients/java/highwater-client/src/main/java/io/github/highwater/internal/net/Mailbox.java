@@ -14,7 +14,10 @@ public final class Mailbox<T> {
   private long dropped;
   private boolean delivering;
 
-  /** The receiver also gets the number of items dropped before each one. It must not throw. */
+  /**
+   * Creates a mailbox. The receiver gets each item with the number of items that were dropped
+   * before it, and must not throw.
+   */
   public Mailbox(Executor executor, int capacity, ObjLongConsumer<T> receiver) {
     this.executor = executor;
     this.capacity = capacity;

@@ -66,7 +66,10 @@ final class Pem {
     }
   }
 
-  /** The JDK reads only PKCS #8, which adds the algorithm identifier that begins the public key. */
+  /**
+   * Converts a key to PKCS #8, the only form that the JDK reads. That form adds the algorithm
+   * identifier, which is copied from the start of the public key.
+   */
   private static byte[] toPkcs8(byte[] key, PublicKey match) {
     byte[] info = match.getEncoded();
     int start = 2 + (info[1] < 0 ? info[1] & 0x7f : 0); // skips a tag and a short or long length

@@ -16,7 +16,8 @@ public final class Pool {
 
   private final IntSupplier maxIdle;
   private final Deque<Connection> idle = new ArrayDeque<>();
-  private Connection replacement; // being opened, to replace the idle ones
+  // A connection that is being opened to replace the idle connections.
+  private Connection replacement;
 
   public Pool(Loop loop, Endpoint endpoint, Host host, int slot, Tls tls, IntSupplier maxIdle) {
     this.loop = loop;
@@ -30,7 +31,8 @@ public final class Pool {
   /**
    * Sends a request, at most once.
    *
-   * @param reconnect distrusts the idle connections, which are closed once a new one has opened
+   * @param reconnect distrusts the idle connections, which are closed once a new connection has
+   *     opened
    */
   public void send(Exchange exchange, boolean reconnect) {
     if (idle.isEmpty()) {
@@ -64,7 +66,7 @@ public final class Pool {
     }
   }
 
-  /** Falls back on an idle connection, which may work while no new one can be opened. */
+  /** Falls back on an idle connection, which may work while no new connection can be opened. */
   void cannotOpen(Exchange exchange, IOException error) {
     if (idle.isEmpty()) {
       exchange.fail(error);

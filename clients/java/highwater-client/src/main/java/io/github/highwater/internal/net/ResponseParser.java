@@ -37,7 +37,7 @@ final class ResponseParser {
   private int status;
   private boolean persistent;
   private int total;
-  private int remaining; // of the body or chunk
+  private int remaining; // the bytes that are left of the body or chunk
   private Response response;
 
   /** Consumes bytes of a heap buffer, up to the end of the response. */

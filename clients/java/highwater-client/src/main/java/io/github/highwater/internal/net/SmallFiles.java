@@ -12,7 +12,10 @@ import java.nio.file.Path;
 public final class SmallFiles {
   private SmallFiles() {}
 
-  /** Returns one character for each byte. Errors omit the path, in case it is the secret itself. */
+  /**
+   * Reads a file, with one character for each byte. Errors omit the path, in case the path is the
+   * secret itself.
+   */
   public static String read(Path path, int maxBytes) throws IOException {
     if (!Files.isRegularFile(path)) { // a pipe would block
       throw new IOException("it does not exist or is not a regular file");

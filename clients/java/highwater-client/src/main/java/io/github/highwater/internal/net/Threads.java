@@ -28,7 +28,9 @@ public final class Threads implements Executor {
           new ThreadPoolExecutor.DiscardPolicy());
   private final Mailbox<Runnable> log = new Mailbox<>(this, 1024, (entry, dropped) -> entry.run());
 
-  /** Runs a task at once, on an idle thread or a new one. After {@link #stop}, it is discarded. */
+  /**
+   * Runs a task at once, on an idle or a new thread. After {@link #stop}, the task is discarded.
+   */
   @Override
   public void execute(Runnable task) {
     workers.execute(task);
@@ -39,7 +41,10 @@ public final class Threads implements Executor {
     log.post(() -> LOG.log(Level.WARNING, message, cause));
   }
 
-  /** Lets the other threads finish, interrupts those that do not, and warns if one still runs. */
+  /**
+   * Waits for the other threads to finish, interrupts the threads that do not, and warns if any
+   * still runs.
+   */
   public void stop() {
     workers.shutdown();
     List<Thread> others = new ArrayList<>(all);

@@ -28,10 +28,12 @@ public final class Tls {
   private String identityPem;
   private TrustManager[] trust; // null for the JVM's roots
   private KeyManager[] identity;
-  private SSLContext context; // replaced with the files, so that no older session is resumed
+  // Replaced when the files change, so that no older session is resumed.
+  private SSLContext context;
 
   /**
-   * Reads the files, each of which may be null. Throws IllegalArgumentException if one is invalid.
+   * Reads the files, each of which may be null. Throws IllegalArgumentException if a file is
+   * invalid.
    */
   public Tls(PemSource ca, PemSource cert, PemSource key) {
     if ((cert == null) != (key == null)) {
@@ -71,7 +73,10 @@ public final class Tls {
     return engine;
   }
 
-  /** By itself, the JDK sends no name that lacks a dot, as those of Kubernetes services do. */
+  /**
+   * Returns the name to send with SNI. By itself, the JDK sends no name that lacks a dot, such as
+   * the name of a Kubernetes service.
+   */
   private static List<SNIServerName> serverNames(String host) {
     if (host.contains(":") || host.matches("[\\d.]+")) {
       return List.of(); // SNI does not allow addresses

@@ -35,8 +35,8 @@ final class TlsWire implements Wire {
       while (progress && !engine.isInboundDone()) {
         progress = runTask() || decrypt(input) || (open && encrypt(output));
       }
-    } catch (
-        RuntimeException e) { // the engine reports some failures so, such as an empty trust store
+    } catch (RuntimeException e) {
+      // The engine reports some failures as unchecked exceptions, such as an empty trust store.
       throw new SSLException(e);
     }
     if (!incoming.hasRemaining() && !outgoing.hasRemaining()) {

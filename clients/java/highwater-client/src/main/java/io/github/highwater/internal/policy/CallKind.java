@@ -8,6 +8,6 @@ public enum CallKind {
   /** An acquire that may queue. */
   WAIT,
   RENEWAL,
-  /** Also the withdrawal of an acquire. */
+  /** A release, or the withdrawal of an acquire. */
   RELEASE
 }

@@ -7,24 +7,24 @@ public final class Health {
   private static final double SLOW_RESPONSE = 250;
   // How many retries and hedges can be in vain before they are throttled.
   private static final int FULL_BUDGET = 10;
-  // How long the latency and the budget are kept without news.
+  // How long the latency and the budget are kept without an update.
   private static final double MEMORY = 30_000;
   // How often a write is sent although it seems hopeless, to notice a recovery.
   private static final double PROBE_INTERVAL = 500;
   // How long an idle client still refuses writes because of its last sample.
   private static final double STALE_AFTER = 4000;
 
-  // The endpoints that the user gave come first. The others are further addresses of their names,
-  // which may all be those of one load balancer.
+  // The number of endpoints that the user gave, which come first. The others are further addresses
+  // of their names, and may all belong to one load balancer.
   final int listed;
   int endpoints;
   final DoubleSupplier random;
   int preferred; // the endpoint at which calls begin
 
   private double lastWrite;
-  // When a hopeless write last began, until it or a later call is settled.
+  // When a hopeless write last began. It is reset once that write or a later call is settled.
   private double lastProbe = -Schedule.NEVER;
-  private double latency; // a recent peak
+  private double latency; // a recent peak of the response time
   private double sustained;
   private double slowSince = Schedule.NEVER;
   private double sampled;
@@ -37,7 +37,9 @@ public final class Health {
     this.random = random;
   }
 
-  /** Changes the number of endpoints. A call in progress may still name one that is gone. */
+  /**
+   * Changes the number of endpoints. A call in progress may still name an endpoint that is gone.
+   */
   public void resize(int count) {
     endpoints = count;
     preferred %= count;
@@ -54,7 +56,10 @@ public final class Health {
     return left >= sustained || now - lastProbe >= PROBE_INTERVAL;
   }
 
-  /** Records an attempt of a write. Only a hopeless one is a probe: another may just be large. */
+  /**
+   * Records an attempt of a write. Only a hopeless write counts as a probe, because any other write
+   * may be slow just because it is large.
+   */
   void wrote(double now, boolean hopeless) {
     lastWrite = now;
     if (hopeless) {
@@ -63,7 +68,8 @@ public final class Health {
   }
 
   /**
-   * Returns 0 until a write that began after a slow response was slow too, unlike in an election.
+   * Returns the latency of a lasting slowdown. It is 0 until a write that began after a slow
+   * response was slow too, which an election does not cause.
    */
   public double sustained(double now) {
     forget(now);

@@ -6,11 +6,11 @@ public enum Outcome {
   DECIDED,
   /** Another attempt would be rejected too. */
   REJECTED,
-  /** Likewise, because the API key lacks a permission. */
+  /** Like REJECTED, because the API key lacks a permission. */
   DENIED,
   /** A 401, although another node may accept the API key. */
   KEY_UNKNOWN,
-  /** Likewise for an API key from a file, which may since have been replaced. */
+  /** Like KEY_UNKNOWN, for an API key from a file, which may since have been replaced. */
   KEY_REFUSED,
   /** A limit of the node or of the cluster is reached. */
   BUSY,

@@ -25,7 +25,8 @@ public final class Schedule {
   private static final double MAX_HEDGE_DELAY = 8000;
   private static final double MIN_BACKOFF = 25;
   private static final double MAX_BACKOFF = 1000;
-  // A call with less time cannot afford the Retry-After that nodes send during a failover.
+  // A call with less than SHORT_TIMEOUT cannot afford the Retry-After that nodes send during a
+  // failover.
   private static final double SHORT_TIMEOUT = 4000;
   private static final double NODE_RETRY_AFTER = 1000;
   // Short enough for a waiter to keep its place, and for a release to be tried again.
@@ -45,24 +46,24 @@ public final class Schedule {
   private Attempt newest;
   private double due;
   private boolean failOver; // the next attempt goes to the next endpoint
-  private boolean avoided; // the call has steered others away from an endpoint
+  private boolean avoided; // the call has steered other calls away from an endpoint
   private boolean endedInDoubt;
   private boolean refused;
 
-  // These restart when a node confirms that the wait is queued.
+  // The fields below are reset when a node confirms that the wait is queued.
   private double since;
   private int failovers;
   private int refusals; // BUSY responses and 401s
   private final BitSet refusers = new BitSet(); // the endpoints that have sent a 401
   private int oldKeyUntil; // the last attempt that began before the first 401
   private double backoff;
-  private double retryAfter; // the longest of this round
+  private double retryAfter; // the longest Retry-After of this round
   private boolean brief; // a failure of this round asked for at most BRIEF_RETRY_AFTER
 
   /**
    * Begins a call whose first attempt is due.
    *
-   * @param timeout includes any wait
+   * @param timeout the call's time limit, including any wait
    * @param patience the longer hedge delay of a call whose duplicates have a cost, or 0
    */
   public Schedule(Health health, double now, CallKind kind, double timeout, double patience) {
@@ -76,7 +77,10 @@ public final class Schedule {
     newest = new Attempt(0, health.preferred, now, false, false, false);
   }
 
-  /** Each refresh of a wait is a write, so the interval grows with the number of waiters. */
+  /**
+   * Returns the time between the refreshes of a wait. Each refresh is a write, so the interval
+   * grows with the number of waiters.
+   */
   public static double refreshInterval(int waiters) {
     return min(max(1000, 5.0 * waiters), 30_000);
   }
@@ -155,7 +159,7 @@ public final class Schedule {
     } else if (outcome == Outcome.QUEUED) {
       refreshIn(
           now, newestOpen() ? refreshInterval(max(verdict.position(), waiters)) : MIN_BACKOFF);
-    } else if (attempt.number() == newest.number()) { // an older one has been hedged already
+    } else if (attempt.number() == newest.number()) { // an older attempt was hedged already
       failOverIn(now, (failovers + 1) % health.endpoints == 0 ? endRound(now) : 0);
     }
   }
@@ -206,7 +210,8 @@ public final class Schedule {
 
   /**
    * Reports whether every endpoint has been tried and most listed ones have an open attempt, so
-   * that a healthy node has the call already. One or two may be load balancers.
+   * that a healthy node has the call already. That does not follow for one or two endpoints, which
+   * may be load balancers.
    */
   private boolean reachedMajority() {
     var reached = open.stream().mapToInt(Attempt::endpoint).filter(each -> each < health.listed);
@@ -225,7 +230,7 @@ public final class Schedule {
       case KEY_UNKNOWN, KEY_REFUSED -> {
         // Every endpoint gets an API key that was read after the first refusal.
         boolean triedAll = refusals > health.endpoints;
-        // The others may be electing a leader.
+        // The other endpoints may be electing a leader.
         boolean minority = 2 * refusers.cardinality() < health.endpoints;
         boolean awaitsFile = outcome == Outcome.KEY_REFUSED && waits && inDoubt();
         boolean mayBeQueued = waits && open.stream().anyMatch(a -> !refusers.get(a.endpoint()));
@@ -280,7 +285,8 @@ public final class Schedule {
   }
 
   /**
-   * Repeats a wait at the same node. Unless that is frozen, the previous attempt ends as QUEUED.
+   * Schedules a repeat of the wait at the same node. Unless that node is frozen, the previous
+   * attempt then ends as QUEUED.
    */
   private void refreshIn(double now, double delay) {
     due = now + delay;
