@@ -23,16 +23,22 @@ import java.util.List;
  * claim never ends its transaction, and is not thread-safe.
  */
 public final class Claim {
-  /** The order in which the guards lock several resources; another could deadlock with it. */
+  /**
+   * The order in which the guards lock several resources. Any other order could deadlock with the
+   * guards.
+   */
   private static final Comparator<Lease> BYTE_ORDER =
       Comparator.comparing(
           lease -> lease.resource().getBytes(StandardCharsets.UTF_8), Arrays::compareUnsigned);
 
   private final Dialect dialect;
   private final List<Lease> leases;
-  private boolean endedEarly; // part of the work ran without the claim, so it cannot succeed
-  private boolean split; // part of the work may be committed, so no failure means a rollback
-  private boolean checked; // by beforeCommit, after which MySQL cannot be asked again
+  // Part of the work ran without the claim, so the transaction cannot succeed.
+  private boolean endedEarly;
+  // Part of the work may be committed, so a failure does not imply a rollback.
+  private boolean split;
+  // Whether beforeCommit has checked the transaction. MySQL cannot be asked a second time.
+  private boolean checked;
   private Exception renewalError;
 
   private Claim(Dialect dialect, Collection<? extends Lease> leases) {
@@ -62,8 +68,8 @@ public final class Claim {
   /**
    * Presents tokens for the next statement of the connection's transaction. Unlike a claim, this
    * keeps no state, so it suits code that does not see the whole transaction. Call it before every
-   * write, because a rollback to a savepoint or a failed statement can undo it. The leases must
-   * have been sealed before the transaction began. Throws like {@link #present}.
+   * write, because a rollback to a savepoint or a failed statement can withdraw the tokens. The
+   * leases must have been sealed before the transaction began. Throws like {@link #present}.
    */
   public static void presentForStatement(
       Connection connection, Collection<? extends Lease> leases) {
@@ -78,7 +84,8 @@ public final class Claim {
    * Fails if a guarded table of a lease has lost its triggers, as {@link #beforeCommit} does for a
    * claim. After {@link #presentForStatement}, call this when only the commit remains.
    *
-   * @throws UncheckedSqlException with SQLSTATE TF005; roll back then
+   * @throws UncheckedSqlException with SQLSTATE TF005 if triggers are lost; the caller must then
+   *     roll back
    */
   public static void checkTables(Connection connection, Collection<? extends Lease> leases) {
     try {
@@ -203,7 +210,10 @@ public final class Claim {
     }
   }
 
-  /** The guard's locks ended with the first transaction, so a successor may have written since. */
+  /**
+   * Presents the tokens again after the work has ended its transaction. The guard's locks ended
+   * with the first transaction, so a successor may have written since.
+   */
   private void fenceRemainder() {
     try {
       enter();
@@ -227,7 +237,7 @@ public final class Claim {
   }
 
   /**
-   * Checks that the caller will not take the loss of a lease for a complete rollback. While the
+   * Checks that the caller will not mistake the loss of a lease for a complete rollback. While the
    * leases are held, the work's own error stands, as it would without a claim.
    *
    * @throws OutcomeUnknownException if the claim was lost, and part of the work may be committed
@@ -280,9 +290,9 @@ public final class Claim {
   }
 
   /**
-   * Returns an {@link EvictedException} if an error says that the session has ended, or else that
-   * error. Call this only if the rollback or the final flush failed: any other error can concern
-   * another connection.
+   * Returns an {@link EvictedException} if an error says that the session has ended, or else the
+   * given error. Call this only if the rollback or the final flush failed: any other error can
+   * concern another connection.
    */
   public RuntimeException rollbackFailed(RuntimeException error) {
     boolean ended = SqlErrors.find(error).filter(SqlErrors::endsSession).isPresent();

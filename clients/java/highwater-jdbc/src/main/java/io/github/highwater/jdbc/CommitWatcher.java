@@ -16,8 +16,8 @@ import java.util.WeakHashMap;
 import java.util.stream.Stream;
 
 /**
- * Tells a claim when the work commits or closes its connection. The server cannot be asked about
- * that once the session has ended, or while one of the work's statements is streaming its result.
+ * Tells a claim when the work commits or closes its connection. The server cannot be asked about a
+ * commit once the session has ended, or while one of the work's statements is streaming its result.
  */
 final class CommitWatcher implements InvocationHandler {
   private final Connection target;
@@ -31,8 +31,9 @@ final class CommitWatcher implements InvocationHandler {
   }
 
   /**
-   * The work may cast a connection to its driver's or pool's class, which a proxy lacks. Only these
-   * classes offer nothing beyond their interfaces.
+   * Reports whether a proxy can stand in for the connection. The work may cast a connection to its
+   * driver's or pool's class, which a proxy lacks. Only JDK proxies and HikariCP's connections
+   * offer nothing beyond their interfaces.
    */
   static boolean canWatch(Connection connection) {
     Class<?> type = connection.getClass();
@@ -56,7 +57,10 @@ final class CommitWatcher implements InvocationHandler {
         Proxy.newProxyInstance(target.getClass().getClassLoader(), interfaces, this);
   }
 
-  /** Connector/J refuses every statement, even a rollback, until a streaming result is closed. */
+  /**
+   * Closes the work's statements. Connector/J refuses every statement, even a rollback, until a
+   * streaming result is closed.
+   */
   void closeStatements(Throwable reason) {
     for (Statement statement : List.copyOf(statements)) {
       try {

@@ -40,9 +40,9 @@ import javax.sql.DataSource;
  *   <li>{@link UncheckedSqlException} for a read-only connection, and any other {@link
  *       SQLException};
  *   <li>{@link IllegalStateException} if the connection is already in a transaction, which stays
- *       open. On PostgreSQL, one that has neither written nor locked a row is taken for the pool's
- *       own, and committed. So is one that has used no table on MariaDB and MySQL. Any other may
- *       hold the caller's work.
+ *       open. A transaction is assumed to be the pool's own, and is committed, if it has neither
+ *       written nor locked a row on PostgreSQL, or has used no table on MariaDB and MySQL. Any
+ *       other transaction may hold the caller's work.
  * </ul>
  */
 public final class Fenced {

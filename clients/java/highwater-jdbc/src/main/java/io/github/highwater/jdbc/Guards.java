@@ -41,11 +41,11 @@ public final class Guards {
    * Checks that a database can be sealed, without changing it. This does not check which tables are
    * guarded.
    *
-   * @throws UncheckedSqlException if it has no guard that the user may call
-   * @throws IllegalArgumentException if it is not PostgreSQL, MariaDB or MySQL
-   * @throws IllegalStateException if it has a guard but is a replica or read-only, or if its
-   *     connections are in a transaction
-   * @throws UnavailableException if it cannot be reached, so that nothing is known
+   * @throws UncheckedSqlException if the database has no guard that the user may call
+   * @throws IllegalArgumentException if the database is not PostgreSQL, MariaDB or MySQL
+   * @throws IllegalStateException if the database has a guard but is a replica or read-only, or if
+   *     its connections are in a transaction
+   * @throws UnavailableException if the database cannot be reached, so that nothing is known
    */
   public static void check(DataSource dataSource) {
     boolean connected = false;
@@ -62,7 +62,7 @@ public final class Guards {
 
   /**
    * Reports whether a connection leads to a read-only replica. A replica can lag behind a seal, so
-   * work under a lease must not write what it derives from one.
+   * work under a lease must not write what it derives from a replica.
    */
   public static boolean isReplica(Connection connection) {
     try {
@@ -85,7 +85,9 @@ public final class Guards {
       }
     }
 
-    /** HikariCP reports its connection timeout as the login timeout. */
+    /**
+     * Uses the data source's login timeout, under which HikariCP reports its connection timeout.
+     */
     @Override
     public Duration connectionWait() {
       try {

@@ -15,8 +15,9 @@ final class PostgresDialect implements Dialect {
   }
 
   /**
-   * With auto-commit off, a pool's own statements leave a transaction open, such as HikariCP's for
-   * its schema and its test query. They write nothing, so that transaction has no ID.
+   * Counts only a transaction that has an ID. With auto-commit off, a pool's own statements leave a
+   * transaction open, such as HikariCP's statements for its schema and its test query. They write
+   * nothing, so that transaction has no ID.
    */
   @Override
   public boolean inTransaction() throws SQLException {
@@ -25,7 +26,7 @@ final class PostgresDialect implements Dialect {
 
   private boolean hasBegun() throws SQLException {
     try {
-      // JDBC forbids this call in a transaction. A query would start one.
+      // JDBC forbids this call in a transaction. A query would start a transaction.
       connection.setReadOnly(connection.isReadOnly());
       return false;
     } catch (SQLException e) {
@@ -38,7 +39,8 @@ final class PostgresDialect implements Dialect {
 
   @Override
   public void requireGuard() throws SQLException {
-    // A missing guard or privilege is no error here, because that would fill the server's log.
+    // The query does not fail if the guard or the privilege is missing, because such errors would
+    // fill the server's log.
     String query =
         "SELECT CASE WHEN NOT has_schema_privilege(to_regnamespace('fence')::oid, 'USAGE') THEN 'false' ELSE has_function_privilege(to_regprocedure('fence.enter(text, bigint, text)'), 'EXECUTE')::text END";
     String allowed = Statements.queryValue(connection, query);
@@ -81,7 +83,10 @@ final class PostgresDialect implements Dialect {
     return transactionId.equals(assignedTransactionId());
   }
 
-  /** A savepoint would identify an aborted transaction too, but forbids pg_export_snapshot(). */
+  /**
+   * Asks for the transaction's status after a rollback, if the error has aborted it. A savepoint
+   * would identify an aborted transaction too, but forbids pg_export_snapshot().
+   */
   @Override
   public boolean endedBefore(RuntimeException error) throws SQLException {
     try {

@@ -48,7 +48,10 @@ final class SqlErrors {
     return Arrays.asList(states).contains(error.getSQLState());
   }
 
-  /** A pool that has discarded a connection reports its further use without a SQLSTATE. */
+  /**
+   * Reports whether the error means that the session has ended. A pool that has discarded a
+   * connection reports its further use without a SQLSTATE.
+   */
   static boolean endsSession(SQLException error) {
     String state = error.getSQLState();
     return state == null
