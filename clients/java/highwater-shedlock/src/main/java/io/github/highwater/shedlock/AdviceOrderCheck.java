@@ -57,7 +57,7 @@ final class AdviceOrderCheck implements BeanPostProcessor {
         };
   }
 
-  /** ShedLock's advisors are not public classes. */
+  /** Recognizes ShedLock's advisors by their package, because their classes are not public. */
   private static boolean locks(Advisor advisor) {
     return advisor.getClass().getName().startsWith("net.javacrumbs.shedlock.");
   }

@@ -137,8 +137,8 @@ public final class HighwaterLockProvider implements ExtensibleLockProvider, Auto
   }
 
   /**
-   * ShedLock's {@code AbstractSimpleLock} cannot be unlocked after a failed extension, which would
-   * leave the lease bound to its thread.
+   * A lock that stands for a lease. It does not extend ShedLock's {@code AbstractSimpleLock}, which
+   * cannot be unlocked after a failed extension, and so would leave the lease bound to its thread.
    */
   private final class LeaseLock implements SimpleLock {
     private final LockConfiguration configuration;
@@ -193,8 +193,8 @@ public final class HighwaterLockProvider implements ExtensibleLockProvider, Auto
     }
 
     /**
-     * Only logs a loss: ShedLock calls this in a finally block, where an exception would hide the
-     * job's.
+     * Releases the lease, and only logs a loss. ShedLock calls this in a finally block, where an
+     * exception would hide the job's exception.
      */
     @Override
     public synchronized void unlock() {

@@ -18,7 +18,8 @@ import org.springframework.context.annotation.Lazy;
 public final class HighwaterShedLockAutoConfiguration {
   HighwaterShedLockAutoConfiguration() {}
 
-  // Not closed, because a scheduler that is destroyed later can still be running its jobs.
+  // The provider is not closed, because a scheduler that is destroyed later can still be running
+  // its jobs.
   @Bean(destroyMethod = "")
   @Lazy(false)
   HighwaterLockProvider highwaterLockProvider(

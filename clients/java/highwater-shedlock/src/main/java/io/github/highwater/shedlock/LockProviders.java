@@ -18,7 +18,7 @@ final class LockProviders {
     this.beans = beans;
   }
 
-  /** Describes a job's provider, unless that is Highwater's or wraps it. */
+  /** Describes a job's provider, unless the provider is Highwater's or wraps Highwater's. */
   Optional<String> foreignProviderOf(Class<?> type, Method job) {
     try {
       String name = nameFor(type, job);
@@ -52,7 +52,8 @@ final class LockProviders {
   }
 
   /**
-   * A wrapper such as {@code KeepAliveLockProvider} hides its delegate, but not what was injected.
+   * Reports whether a bean depends on Highwater's provider or template. A wrapper such as {@code
+   * KeepAliveLockProvider} hides its delegate, but not the beans that were injected into it.
    */
   private boolean wrapsOurs(String name) {
     return Stream.of(beans.getDependenciesForBean(name))

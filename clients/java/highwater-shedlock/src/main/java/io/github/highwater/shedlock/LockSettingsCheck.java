@@ -61,7 +61,10 @@ final class LockSettingsCheck implements SmartInitializingSingleton {
     }
   }
 
-  /** A configurer adds its tasks only after this check. */
+  /**
+   * Reports whether the application schedules tasks. Any configurer counts, because a configurer
+   * adds its tasks only after this check.
+   */
   private boolean schedulesTasks() {
     boolean configured =
         beans.getBeanNamesForType(SchedulingConfigurer.class, true, false).length > 0;
