@@ -9,12 +9,14 @@ import java.sql.Statement;
 
 /** What a connection can do with guarded data. */
 enum Access {
-  NONE, // its database has no guard
-  READER, // it cannot seal, but may read a guarded primary
-  READ_ONLY, // likewise, because of a setting of the server that can change at any time
-  UNKNOWN_PRIMARY, // MariaDB and MySQL hide from some users whether there is a guard
-  UNKNOWN_REPLICA, // likewise
-  REPLICA, // of a guarded database
+  NONE, // the database has no guard
+  READER, // the connection cannot seal, but may read a guarded primary
+  READ_ONLY, // like READER, because of a setting of the server that can change at any time
+  // A primary that may have a guard. MariaDB and MySQL hide from some users whether there is a
+  // guard.
+  UNKNOWN_PRIMARY,
+  UNKNOWN_REPLICA, // a replica that may have a guard, which is hidden in the same way
+  REPLICA, // a replica of a guarded database
   WRITER;
 
   private static final String PERMISSION_DENIED = "42501";
@@ -22,7 +24,8 @@ enum Access {
   private static final String POSTGRES_READ_ONLY =
       "SELECT current_setting('transaction_read_only') = 'on'";
 
-  // Each server runs one of the comments. Newer versions of MariaDB report read_only as a word.
+  // MariaDB runs the SQL in the first inline comment, and MySQL the SQL in the second. Newer
+  // versions of MariaDB report read_only as a word.
   private static final String MYSQL_READ_ONLY =
       "SELECT CONCAT(@@read_only) NOT IN ('0', 'OFF') /*M! OR @@tx_read_only */ /*!80000 OR @@transaction_read_only */";
 
@@ -49,7 +52,7 @@ enum Access {
     }
   }
 
-  /** Reports whether it may read a guarded primary that it cannot seal. */
+  /** Reports whether the connection may read a guarded primary that it cannot seal. */
   boolean needsAnotherSealer() {
     return this == READER || this == READ_ONLY || this == UNKNOWN_PRIMARY;
   }
@@ -59,7 +62,10 @@ enum Access {
     return (this == READ_ONLY || this == REPLICA) && !isReadOnly(connection);
   }
 
-  /** Asks the server, because the driver knows only its own setting. */
+  /**
+   * Asks the server whether the session is read-only, because the driver knows only its own
+   * setting.
+   */
   private static boolean isReadOnly(Connection connection) throws SQLException {
     boolean postgres = DatabaseIdentity.isPostgres(connection);
     boolean readOnly;

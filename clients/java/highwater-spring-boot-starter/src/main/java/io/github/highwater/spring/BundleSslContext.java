@@ -15,8 +15,8 @@ import org.springframework.boot.ssl.SslBundles;
 import org.springframework.boot.ssl.SslOptions;
 
 /**
- * Follows an SSL bundle. The bundle's own context would neither be reloaded, nor apply the bundle's
- * protocols and ciphers.
+ * A context that follows the updates of an SSL bundle. The bundle's own context would neither be
+ * reloaded, nor apply the bundle's protocols and ciphers.
  */
 final class BundleSslContext extends SSLContextSpi {
   private record Current(SSLContext context, SslOptions options) {}

@@ -20,10 +20,10 @@ import org.springframework.beans.factory.support.AbstractBeanDefinition;
 /**
  * Closes the {@link Client} beans after all work under their leases has ended.
  *
- * <p>Spring destroys beans in the reverse order of their creation, unless one depends on another.
- * An executor that waits for its jobs does not depend on the client, which could therefore close
- * first and let a job's lease expire. A factory post-processor is created before all ordinary
- * beans, so this one takes over the clients' destruction.
+ * <p>Spring destroys beans in the reverse order of their creation, unless one bean depends on
+ * another. An executor that waits for its jobs does not depend on the client, which could therefore
+ * close first and let a job's lease expire. A factory post-processor is created before all ordinary
+ * beans, so this post-processor takes over the clients' destruction.
  */
 final class ClientCloser implements BeanFactoryPostProcessor, DisposableBean {
   private static final Duration POLL = Duration.ofMillis(100);
@@ -76,7 +76,10 @@ final class ClientCloser implements BeanFactoryPostProcessor, DisposableBean {
     return inUse.values().stream().anyMatch(Lease::isHeld);
   }
 
-  /** Work that the application did not wait for keeps its lease, but does not delay the exit. */
+  /**
+   * Closes the clients, now or once their leases have ended. Work that the application did not wait
+   * for keeps its lease, but does not delay the exit.
+   */
   @Override
   public void destroy() {
     if (!isBusy()) {

@@ -118,7 +118,10 @@ final class Coverage {
         .toList();
   }
 
-  /** Spring Cloud initializes a bean again when it refreshes it, and a scope replaces it. */
+  /**
+   * Registers a data source, or returns its earlier registration. Spring Cloud initializes a bean
+   * again when it refreshes the bean, and a scope can replace a bean's instance.
+   */
   @SuppressWarnings("ReferenceEquality")
   DataSourceBean addDataSource(String beanName, DataSource target, boolean replaceable) {
     Optional<DataSourceBean> known =
@@ -182,13 +185,16 @@ final class Coverage {
     managersAreFenced = true;
   }
 
-  /** Also finds what has no manager. This holds no lock while Spring creates beans. */
+  /**
+   * Fences the managers, and also finds the data sources and persistence units that have no
+   * manager. This holds no lock while Spring creates beans.
+   */
   void complete() {
     if (complete || !isEnabled()) {
       return;
     }
     for (String name : namesOf(DataSource.class)) {
-      // The post-processor never sees those of a parent context, or registered instances.
+      // The post-processor never sees the beans of a parent context, or registered instances.
       if (createIfPossible(name).orElse(null) instanceof DataSource found
           && !dataSources.containsKey(withoutScope(name))
           && behind(found).isEmpty()) {
@@ -239,14 +245,20 @@ final class Coverage {
     }
   }
 
-  /** Leaves out scoped proxies, because their targets are listed too. */
+  /**
+   * Returns the names of the beans of a type. Leaves out scoped proxies, because their targets are
+   * listed too.
+   */
   private List<String> namesOf(Class<?> type) {
     return Stream.of(BeanFactoryUtils.beanNamesForTypeIncludingAncestors(beans, type))
         .filter(name -> !beans.containsBean(ScopedProxyUtils.getTargetBeanName(name)))
         .toList();
   }
 
-  /** Unlike {@code getBeansOfType}, this reports a circular reference. */
+  /**
+   * Returns a bean, creating it if necessary. Unlike {@code getBeansOfType}, this reports a
+   * circular reference.
+   */
   private Object create(String name) {
     Object bean = beans.getBean(name);
     if (beans.isCurrentlyInCreation(name)) {
@@ -255,7 +267,10 @@ final class Coverage {
     return bean;
   }
 
-  /** If such a bean is created later, the post-processor reports it then. */
+  /**
+   * Returns nothing if the bean cannot be created now. If the bean is created later, the
+   * post-processor reports it then.
+   */
   private Optional<Object> createIfPossible(String name) {
     try {
       return Optional.of(create(name));

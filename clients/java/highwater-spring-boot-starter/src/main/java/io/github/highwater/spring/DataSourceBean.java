@@ -16,12 +16,13 @@ import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 
 /**
  * One of the application's data sources, and whether it is fenced. Its transaction manager decides
- * that. One that has no manager is left alone until work under a lease borrows a connection, and is
- * fenced if that connection can seal. Without a hook, borrows go unseen, so it is sealed ahead.
+ * whether it is. A data source that has no manager is left alone until work under a lease borrows a
+ * connection, and is fenced if that connection can seal. A data source without a hook is sealed
+ * before the work starts, because its borrows go unseen.
  *
- * <p>Only being fenced is final. A database can become writable or get a guard, so each lease
- * examines any other data source again. While its server or session is read-only, each borrow also
- * costs one query.
+ * <p>Only the fenced state is final. A database can become writable or get a guard, so each lease
+ * examines an unfenced data source again. While its server or session is read-only, each borrow
+ * also costs one query.
  */
 final class DataSourceBean {
   private static final Logger LOG = System.getLogger("io.github.highwater");
@@ -39,12 +40,17 @@ final class DataSourceBean {
   private final Probe probe = new Probe(this::borrowAndExamine);
   private volatile boolean managed;
   private volatile Access access; // null until it is known, and always for a router
-  private volatile Access lastSeen; // whatever a manager has decided; never loses a guard
+  // What an examination last found, whatever a manager has decided. examine() never replaces a
+  // possibly guarded primary with another result.
+  private volatile Access lastSeen;
   private volatile Boolean hasManager; // whether a fenced manager has the same database
   private volatile boolean warned;
   private volatile DataSource substitute;
 
-  /** The bean is replaceable if the application can still be given a proxy in its place. */
+  /**
+   * Creates the bean. It is replaceable if the application can still be given a proxy in place of
+   * the target.
+   */
   DataSourceBean(String name, DataSource target, boolean replaceable, Coverage coverage) {
     this.name = name;
     this.target = target;
@@ -67,7 +73,10 @@ final class DataSourceBean {
     return target;
   }
 
-  /** Returns the data source with a hook, which has the target's class only if it is hooked. */
+  /**
+   * Returns the data source with a hook. The result has the target's class only if {@link
+   * #isHooked} is true.
+   */
   DataSource proxy() {
     return proxy;
   }
@@ -81,13 +90,19 @@ final class DataSourceBean {
     return managed;
   }
 
-  /** Records that a manager uses it. If several do, one that is fenced prevails. */
+  /**
+   * Records that a manager uses this data source. If several managers do, a fenced manager
+   * prevails.
+   */
   synchronized void managedBy(boolean fencedManager) {
     access = fencedManager || (managed && isFenced()) ? Access.WRITER : Access.READER;
     managed = true;
   }
 
-  /** Records that it is a fenced manager's replica, which work under a lease must not read. */
+  /**
+   * Records that this data source is a fenced manager's replica, which work under a lease must not
+   * read.
+   */
   synchronized void substituteWith(DataSource primary) {
     managedBy(false);
     substitute = primary;
@@ -105,7 +120,9 @@ final class DataSourceBean {
     }
   }
 
-  /** Reports false if only a connection can tell whether it is fenced. */
+  /**
+   * Reports whether {@link #isFenced} has been decided. If it has not, only a connection can tell.
+   */
   boolean isKnown() {
     return access != null;
   }
@@ -160,7 +177,8 @@ final class DataSourceBean {
 
   /**
    * Returns the leases whose work may have read a connection's database before this bean's seal.
-   * Only the product rules that out, because two servers of one product can share their data.
+   * Only a different database product rules out such a read, because two servers of one product can
+   * share their data.
    */
   private WeakIdentityMap<Boolean> missedSeal(Connection connection) throws SQLException {
     return DatabaseIdentity.isPostgres(connection) ? missedPostgresSeal : missedMysqlSeal;
@@ -221,7 +239,10 @@ final class DataSourceBean {
     }
   }
 
-  /** Seals for a connection that cannot. Any data source that can seal may lead to its database. */
+  /**
+   * Seals through the other data sources, for a connection that cannot seal. Any data source that
+   * can seal may lead to the connection's database.
+   */
   private void sealThroughOthers(Connection reader, List<Lease> leases, Duration limit)
       throws SQLException {
     for (DataSourceBean other : coverage.dataSources()) {
@@ -238,16 +259,20 @@ final class DataSourceBean {
           other.sealOn(connection, missing, limit);
         }
       } else {
-        // It may well have no guard, so only work that goes on to use one there must fail.
+        // The other data source may well have no guard, so the work must fail only if it later uses
+        // a guard there.
         other.markSealMissed(reader, missing);
       }
     }
   }
 
-  /** A reader that cannot even see a guard usually has none, and so waits only briefly. */
+  /**
+   * Reports whether this data source can seal, probing it if necessary. A reader that cannot even
+   * see a guard usually has none, and so waits only briefly.
+   */
   private boolean provesToBeWriter(Access reader) {
     if (access != null && access != Access.READ_ONLY && access != Access.REPLICA) {
-      return isFenced(); // only its own use is worth another look
+      return isFenced(); // it is examined again only when the work uses it
     }
     return probe.findsWriter(
         reader == Access.UNKNOWN_PRIMARY
@@ -271,7 +296,10 @@ final class DataSourceBean {
     return access == Access.WRITER || access.needsAnotherSealer();
   }
 
-  /** Reports whether the work could read it before any seal, unless it is sealed ahead. */
+  /**
+   * Reports whether the work could read this data source before any seal, unless it is sealed
+   * ahead.
+   */
   boolean needsSealAhead() {
     return !hooked
         && !managed
@@ -279,7 +307,7 @@ final class DataSourceBean {
         && !DataSources.routes(target);
   }
 
-  /** Finds out whether it needs a seal ahead, if that is still unknown. */
+  /** Finds out whether this data source needs a seal ahead, if that is still unknown. */
   void inspect() {
     if (hasManager == null) {
       sealAhead(List.of(), Seal.LIMIT);

@@ -10,7 +10,7 @@ import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 final class DataSources {
   private DataSources() {}
 
-  /** Finds an object in a chain of wrappers. Some throw if they are not yet configured. */
+  /** Finds an object in a chain of wrappers. Some wrappers throw if they are not yet configured. */
   static <T> Optional<T> unwrap(DataSource dataSource, Class<T> type) {
     try {
       return dataSource.isWrapperFor(type)
@@ -25,7 +25,10 @@ final class DataSources {
     return unwrap(dataSource, AbstractRoutingDataSource.class).isPresent();
   }
 
-  /** Reports whether one data source is another, or is known to take its connections from it. */
+  /**
+   * Reports whether the outer data source is the inner one, or is known to take its connections
+   * from it.
+   */
   @SuppressWarnings("ReferenceEquality")
   static boolean leadsTo(DataSource outer, DataSource inner) {
     Object from = Proxies.<Object>target(outer);

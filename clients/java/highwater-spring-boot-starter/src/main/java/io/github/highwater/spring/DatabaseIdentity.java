@@ -22,8 +22,9 @@ final class DatabaseIdentity {
   }
 
   /**
-   * Returns nothing if the server does not say. The result changes when the server restarts, so
-   * only equal results prove anything. With auto-commit off, the query can begin a transaction.
+   * Returns the identity of the connection's database, or nothing if the server does not report it.
+   * The result changes when the server restarts, so only equal results prove anything. With
+   * auto-commit off, the query can begin a transaction.
    */
   static Optional<String> of(Connection connection) throws SQLException {
     String product = connection.getMetaData().getDatabaseProductName();

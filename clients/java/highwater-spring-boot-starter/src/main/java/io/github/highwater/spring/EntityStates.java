@@ -25,8 +25,8 @@ import org.hibernate.type.Type;
 import org.springframework.util.CollectionUtils;
 
 /**
- * Compares two copies of an entity in all that saving one would overwrite, and that its version
- * does not cover. What cannot be compared counts as different.
+ * Compares two copies of an entity in everything that saving the entity would overwrite, and that
+ * its version does not cover. What cannot be compared counts as different.
  */
 final class EntityStates {
   private final SessionFactoryImplementor factory;
@@ -45,7 +45,7 @@ final class EntityStates {
 
   /**
    * Returns a copy of the properties other than collections, which can be compared with {@code
-   * equals}. It refers to no entity, and so keeps none alive.
+   * equals}. The copy refers to no entity, and so keeps none alive.
    */
   Object of(Object entity, EntityPersister persister) {
     try {
@@ -61,7 +61,7 @@ final class EntityStates {
 
   /**
    * Reports whether the collections still hold in the database what they held when they were
-   * loaded. Hibernate keeps a snapshot of that in each.
+   * loaded. Hibernate keeps a snapshot of the loaded content in each collection.
    *
    * @param merging whether to include the inverse side of an association. A merge removes the
    *     children that it does not know as orphans, but a flush does not.
@@ -102,7 +102,7 @@ final class EntityStates {
       CollectionType type, Object old, Object current, boolean versioned, boolean merging) {
     CollectionPersister persister = persister(type);
     if (!Hibernate.isInitialized(old) || (persister.isInverse() && !merging)) {
-      return true; // Hibernate leaves its rows alone
+      return true; // Hibernate leaves the collection's rows alone
     }
     Object stored = List.of();
     if (current instanceof PersistentCollection<?> collection) {
@@ -218,7 +218,10 @@ final class EntityStates {
           && (type.isEqual(value, that.value) || sameTime(that.value));
     }
 
-    /** An entity keeps the nanoseconds and the offset that its row has lost when it was saved. */
+    /**
+     * Compares times to the microsecond. An entity keeps the nanoseconds and the offset that its
+     * row lost when the entity was saved.
+     */
     private boolean sameTime(Object other) {
       return isTime(value)
           && isTime(other)

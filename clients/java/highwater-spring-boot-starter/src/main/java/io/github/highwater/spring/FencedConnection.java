@@ -23,23 +23,27 @@ import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 
 /**
- * Fences the writes that no transaction manager sees: those in auto-commit mode, and in
+ * Fences the writes that no transaction manager sees: writes in auto-commit mode, and in
  * transactions that a library or the application begins itself.
  *
  * <p>Tokens are presented before each write, and an auto-commit write gets a transaction of its own
- * for that. Reads need none, because the connection was borrowed after the seal. A transaction that
- * calls the guard itself, as a manager's does, needs no further token. A manager's claim is told of
- * the work's own commits, and is renewed after DDL that commits.
+ * for them. Reads need no token, because the connection was borrowed after the seal. A transaction
+ * that calls the guard itself, as a manager's does, needs no further token. A manager's claim is
+ * told of the work's own commits, and is renewed after DDL that commits.
  */
 final class FencedConnection implements InvocationHandler, MethodInterceptor {
   private static final int TABLE_NOT_LOCKED = 1100; // on MariaDB and MySQL
 
   private final Connection target;
   private final List<Lease> borrowedUnder;
-  private final Deque<Claim> claims = new ArrayDeque<>(); // of managers, the innermost first
-  private List<Lease> presented = List.of(); // by this class, in the open transaction
-  private boolean claimsItself; // in the open transaction
-  private Claim renewed; // after DDL, until the next write, which can be JPA's final flush
+  // The managers' claims, the innermost first.
+  private final Deque<Claim> claims = new ArrayDeque<>();
+  // The leases that this class has presented in the open transaction.
+  private List<Lease> presented = List.of();
+  private boolean claimsItself; // whether the open transaction calls the guard itself
+  // The claim that was renewed after DDL. It is kept until the next write, which can be JPA's final
+  // flush.
+  private Claim renewed;
   private boolean controlledBySql;
   private boolean readOnly;
   private boolean managed; // a manager has presented tokens on this connection
@@ -49,7 +53,10 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
     borrowedUnder = leases;
   }
 
-  /** The type is the one that the pool promises, which for Druid is a class. */
+  /**
+   * Returns a fenced proxy of the connection. The type is the return type of the pool's
+   * getConnection, which for Druid is a class.
+   */
   static Object wrap(Connection connection, Class<?> type, List<Lease> leases) {
     var fenced = new FencedConnection(connection, leases);
     return type.isInterface()
@@ -157,7 +164,8 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
     try {
       Claim.checkTables(target, leases);
     } catch (UncheckedSqlException e) {
-      if (e.getCause().getErrorCode() != TABLE_NOT_LOCKED) { // see present
+      // Under LOCK TABLES, the guard's tables are out of reach.
+      if (e.getCause().getErrorCode() != TABLE_NOT_LOCKED) {
         transactionEnds();
         rollBack(e.getCause());
         throw e.getCause();
@@ -185,7 +193,8 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
       return betweenTransactions(claims.peek(), execution);
     }
     if (renewed != null) {
-      // On MariaDB, a SET since then has ended the claim, as that of foreign_key_checks does.
+      // On MariaDB, any SET since the renewal has ended the claim, such as a SET of
+      // foreign_key_checks.
       renewed.afterSavepointRollback();
       renewed = null;
     }
@@ -203,12 +212,13 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
     if (autoCommit) {
       return inOwnTransaction(leases, kind, statement, execution);
     }
-    presented = leases; // even if that fails, so that the earlier writes cannot commit
+    // Set first, so that the earlier writes cannot commit if presenting fails.
+    presented = leases;
     present(leases, kind);
     return execution.run();
   }
 
-  /** Runs DDL that commits a manager's transaction, as it does even if it then fails. */
+  /** Runs DDL, which commits a manager's transaction even if the DDL then fails. */
   private Object betweenTransactions(Claim claim, Execution ddl) throws Throwable {
     claim.beforeCommit();
     claims.forEach(Claim::markPartlyCommitted);
@@ -224,7 +234,8 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
       List<Lease> leases, SqlKind kind, Statement statement, Execution execution) throws Throwable {
     int fetchSize = statement.getFetchSize();
     target.setAutoCommit(false);
-    // Restoring auto-commit commits, also the part of a failed batch that MySQL would have kept.
+    // Restoring auto-commit commits, including the part of a failed batch that MySQL would have
+    // kept.
     AutoCloseable restore = () -> target.setAutoCommit(true);
     try (restore) {
       present(leases, kind);
@@ -237,7 +248,10 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
     }
   }
 
-  /** Unlike a failed {@code setAutoCommit}, a failed commit leaves the mode to be restored. */
+  /**
+   * Commits explicitly. Unlike a failed {@code setAutoCommit}, a failed commit leaves the mode to
+   * be restored.
+   */
   private void commit() throws SQLException {
     try {
       target.commit();
@@ -258,7 +272,10 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
     }
   }
 
-  /** Ends the session if the rollback fails, because restoring auto-commit would then commit. */
+  /**
+   * Rolls back. Ends the session if the rollback fails, because restoring auto-commit would then
+   * commit.
+   */
   private void rollBack(Throwable reason) {
     try {
       if (!target.isClosed() && !target.getAutoCommit()) {
@@ -267,7 +284,7 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
     } catch (SQLException failure) {
       reason.addSuppressed(new SQLException("could not roll back", failure));
       try {
-        target.abort(Runnable::run); // closing would only return it to its pool
+        target.abort(Runnable::run); // closing would only return the connection to its pool
       } catch (SQLException | RuntimeException e) {
         reason.addSuppressed(
             new SQLException("the transaction may still be open, so you must close its pool", e));
@@ -279,7 +296,7 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
     return args != null && args[0] instanceof String sql ? SqlKind.of(sql) : null;
   }
 
-  /** The proxy also has the driver's public interfaces, so that casts keep working. */
+  /** Returns a proxy that also has the driver's public interfaces, so that casts keep working. */
   private static Object proxy(Object target, InvocationHandler handler) {
     ClassLoader loader = target.getClass().getClassLoader();
     Class<?>[] interfaces =
@@ -309,7 +326,8 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
   private final class FencedStatement implements InvocationHandler {
     private final Connection connection;
     private final Statement statement;
-    private SqlKind prepared; // or, for a plain statement, the kind of its batch
+    // The kind of the prepared statement or, for a plain statement, the kind of its batch.
+    private SqlKind prepared;
 
     FencedStatement(Connection connection, Statement statement, SqlKind prepared) {
       this.connection = connection;

@@ -23,7 +23,10 @@ final class FencingListener implements TransactionExecutionListener {
     this.counts = counts;
   }
 
-  /** Installing again, as a child context does, changes nothing. */
+  /**
+   * Adds the listener to the database's manager. Installing again, as a child context does, changes
+   * nothing.
+   */
   static void install(GuardedDatabase database, TransactionCounts counts) {
     // The application may have set an immutable list.
     var listeners = new ArrayList<>(database.manager().getTransactionExecutionListeners());
@@ -38,7 +41,8 @@ final class FencingListener implements TransactionExecutionListener {
 
   @Override
   public void afterBegin(TransactionExecution execution, Throwable failure) {
-    // No scope opens inside a transaction, so a savepoint's has already presented these tokens.
+    // No scope opens inside a transaction, so the transaction around a savepoint has already
+    // presented these tokens.
     if (failure != null || !execution.isNewTransaction()) {
       return;
     }
@@ -58,8 +62,8 @@ final class FencingListener implements TransactionExecutionListener {
 
   /**
    * Rolls back a transaction that the application will never receive. When a listener throws,
-   * Spring resumes the suspended transaction but leaves the new one open. So this rolls back a copy
-   * of the status that has nothing to resume.
+   * Spring resumes the suspended transaction but leaves the new transaction open. So this rolls
+   * back a copy of the status that has nothing to resume.
    */
   private void abandon(DefaultTransactionStatus status, Throwable reason) {
     try {

@@ -67,7 +67,8 @@ final class FencingPostProcessor implements BeanPostProcessor, PriorityOrdered {
   }
 
   /**
-   * A proxy cannot replace a bean of a final class, but Spring's classes need only the interface.
+   * Returns the hooked proxy of a data source, if it has one. A proxy cannot replace a bean of a
+   * final class, but Spring's classes need only the interface.
    */
   @SuppressWarnings("ReferenceEquality")
   private DataSource withHook(DataSource dataSource) {

@@ -18,8 +18,8 @@ import org.springframework.jdbc.core.JdbcOperations;
 import org.springframework.transaction.TransactionException;
 
 /**
- * Checks the {@link Coverage} once all beans exist, and logs it. That is after the migrations,
- * which may install the guard, and before scheduled jobs start.
+ * Checks the {@link Coverage} once all beans exist, and logs it. The check runs after the
+ * migrations, which may install the guard, and before scheduled jobs start.
  */
 final class GuardCheck implements SmartInitializingSingleton {
   private static final Logger LOG = System.getLogger("io.github.highwater");
@@ -81,7 +81,10 @@ final class GuardCheck implements SmartInitializingSingleton {
     }
   }
 
-  /** The first lease would need this pool. It may wait for its server without a limit. */
+  /**
+   * Inspects a pool that the first lease would need. The inspection has a time limit, because the
+   * pool may wait for its server forever.
+   */
   private static void inspect(DataSourceBean bean) {
     try {
       CompletableFuture.runAsync(bean::inspect, Probe::startThread)
@@ -113,7 +116,10 @@ final class GuardCheck implements SmartInitializingSingleton {
             + " has no proxy, because it is not a bean of this context, or its class is final. Outside a fenced manager's transaction, a guard can reject its writes with 'fence unclaimed', and work under a lease can read outdated data from it if it is a replica or a router. If it leads to a guard, make it a bean, wrapped as in new DelegatingDataSource(pool)");
   }
 
-  /** Only a connection could tell which of them are replicas, and the work may never need one. */
+  /**
+   * Warns of the data sources that are not covered. Only a connection could tell which are
+   * replicas, and the work may never need such a connection.
+   */
   private void warnOfReplicas() {
     List<String> unchecked = dataSources(bean -> !isCovered(bean));
     if (coverage.listsManagers() && !unchecked.isEmpty()) {

@@ -38,7 +38,9 @@ class GuardedDatabase {
     return List.of(dataSource);
   }
 
-  /** Returns the holder of this thread's connection, or null. Each transaction has its own. */
+  /**
+   * Returns the holder of this thread's connection, or null. Each transaction has its own holder.
+   */
   final Object boundResource() {
     return TransactionSynchronizationManager.getResource(dataSource);
   }
@@ -46,7 +48,7 @@ class GuardedDatabase {
   /** Returns the connection of this thread's transaction. */
   final Connection connection() {
     if (boundResource() instanceof ConnectionHolder holder) {
-      // The holder would cache it, even though Hibernate may release it at the commit.
+      // The holder would cache the connection, even though Hibernate may release it at the commit.
       return holder.getConnectionHandle().getConnection();
     }
     throw new IllegalStateException(
@@ -61,7 +63,7 @@ class GuardedDatabase {
         : Optional.empty();
   }
 
-  /** Reports whether another manager can commit on the connection of this one's transaction. */
+  /** Reports whether another manager can commit on the connection of this manager's transaction. */
   boolean sharesConnections() {
     return false;
   }
@@ -108,7 +110,7 @@ class GuardedDatabase {
 
   /**
    * Reports the errors of commits and rollbacks as the manager translates them. Spring shows a
-   * listener only those that stay a {@code TransactionException}.
+   * listener only the errors that remain a {@code TransactionException}.
    */
   void onCompletionError(Consumer<RuntimeException> observer) {
     if (manager instanceof JdbcTransactionManager jdbc) {
@@ -120,7 +122,7 @@ class GuardedDatabase {
     }
   }
 
-  /** Runs an action once only the COMMIT statement is left of this thread's transaction. */
+  /** Runs an action when nothing is left of this thread's transaction but the COMMIT statement. */
   void whenCommitIsSent(Runnable action) {
     action.run();
   }

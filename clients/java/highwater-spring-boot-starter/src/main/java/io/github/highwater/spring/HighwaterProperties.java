@@ -25,8 +25,8 @@ import org.springframework.util.ResourceUtils;
 import org.springframework.util.StringUtils;
 
 /**
- * The settings under {@code highwater}. One that is absent keeps the default of {@link
- * Client#builder}. An unknown or invalid one stops the application from starting.
+ * The settings under {@code highwater}. A setting that is absent keeps the default of {@link
+ * Client#builder}. An unknown or invalid setting stops the application from starting.
  *
  * <p>A PEM file is a path, or a location that begins with {@code file:} or {@code classpath:}.
  *
@@ -37,7 +37,7 @@ import org.springframework.util.StringUtils;
  * @param apiKeyFile a file that holds the API key
  * @param tlsCa a PEM file of the certificate authorities to trust
  * @param tlsCert a PEM file with the client's certificate
- * @param tlsKey a PEM file with that certificate's private key
+ * @param tlsKey a PEM file with the private key of the client's certificate
  * @param timeout the limit of one call, including its retries
  * @param holder the name under which leases are held
  * @param transactions which transactions present tokens
@@ -167,7 +167,10 @@ public record HighwaterProperties(
     }
   }
 
-  /** The client rereads a file, but a resource can be inside a jar, and never changes. */
+  /**
+   * Passes a PEM setting to the builder. A file is passed by path, so that the client rereads it. A
+   * class path resource is passed by content, because it can be inside a jar, and never changes.
+   */
   private static void applyFile(
       String property,
       String value,

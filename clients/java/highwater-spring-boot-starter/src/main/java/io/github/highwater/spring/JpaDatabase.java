@@ -52,8 +52,8 @@ final class JpaDatabase extends GuardedDatabase {
   }
 
   /**
-   * A JDBC manager does not recognize a JPA transaction as one. It begins its own on the same
-   * connection, as Spring Batch does for its metadata.
+   * A JDBC manager does not recognize a JPA transaction as a transaction. It begins its own
+   * transaction on the same connection, as Spring Batch does for its metadata.
    */
   @Override
   boolean sharesConnections() {
@@ -79,7 +79,10 @@ final class JpaDatabase extends GuardedDatabase {
     jpa.setJpaDialect((JpaDialect) dialect.getProxy(JpaDialect.class.getClassLoader()));
   }
 
-  /** The commit begins with a flush, whose failure leaves no doubt about the outcome. */
+  /**
+   * Runs the action after the flush with which the commit begins. A failure of the flush leaves no
+   * doubt about the outcome.
+   */
   @Override
   void whenCommitIsSent(Runnable action) {
     session()
@@ -102,7 +105,10 @@ final class JpaDatabase extends GuardedDatabase {
     PersistenceUnits.checkEntities(factory);
   }
 
-  /** Clearing or refreshing the entities instead would drop the application's pending changes. */
+  /**
+   * Refuses a lease if the session has entities. Clearing or refreshing the entities instead would
+   * drop the application's pending changes.
+   */
   @Override
   void requireNoEntities(String resource) {
     if (session().filter(open -> open.getStatistics().getEntityCount() > 0).isPresent()) {

@@ -23,7 +23,10 @@ public final class LeaseScope {
     this.suspension = suspension;
   }
 
-  /** The suspension, which may be null, ends when this thread unbinds the scope. */
+  /**
+   * Binds a lease to this thread. The suspension, which may be null, ends when this thread unbinds
+   * the scope.
+   */
   static LeaseScope open(Lease lease, Suspension suspension) {
     LeaseScope scope = new LeaseScope(lease, suspension);
     scope.threadScopes.add(scope);
@@ -44,7 +47,8 @@ public final class LeaseScope {
    * Returns this thread's innermost lease, which may have been lost. Call {@link Lease#check} on it
    * before a side effect that no guard covers.
    *
-   * @throws IllegalStateException if there is none, as when a call has bypassed Spring's proxy
+   * @throws IllegalStateException if this thread has no lease, as when a call has bypassed Spring's
+   *     proxy
    */
   public static Lease currentLease() {
     return innermost().lease;

@@ -14,7 +14,7 @@ import org.springframework.core.task.TaskDecorator;
  *
  * <p>The job must wait for its tasks. Once a lease is lost or released, a task still starts, but
  * its transactions and writes throw {@link LeaseLostException}, which fails its future. A task that
- * is submitted without a lease runs without one.
+ * is submitted without a lease runs without a lease.
  *
  * <p>Do not make the decorator a bean: Spring Boot would set it on its shared executor and
  * scheduler, whose tasks can outlive a job.
@@ -30,9 +30,9 @@ public final class LeaseTaskDecorator implements TaskDecorator {
   }
 
   /**
-   * Neither checks nor seals, because only the task can complete its future: an exception before it
-   * would leave the job waiting. The submitter has sealed, or left that to the {@link
-   * DataSourceHook}.
+   * Runs the task under the leases. It neither checks nor seals them, because only the task can
+   * complete its future: an exception before the task would leave the job waiting. The submitter
+   * has sealed, or has left the seal to the {@link DataSourceHook}.
    */
   private static void run(Runnable task, List<Lease> leases) {
     List<LeaseScope> scopes = leases.stream().map(lease -> LeaseScope.open(lease, null)).toList();

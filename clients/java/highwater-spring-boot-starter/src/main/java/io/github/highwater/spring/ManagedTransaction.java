@@ -12,7 +12,7 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 
 /**
  * A transaction of a fenced manager, from its start until its last callback has returned. If it has
- * presented tokens, this checks them before the commit and reports the outcome.
+ * presented tokens, this class checks them before the commit and reports the outcome.
  */
 @SuppressWarnings("ReferenceEquality") // it tracks particular instances
 final class ManagedTransaction implements TransactionSynchronization {
@@ -65,7 +65,8 @@ final class ManagedTransaction implements TransactionSynchronization {
 
   void present(List<Lease> leases) {
     if (execution.isReadOnly()) {
-      leases.forEach(Lease::check); // it cannot claim, and the seal has made its reads current
+      // A read-only transaction cannot claim, and the seal has made its reads current.
+      leases.forEach(Lease::check);
       database.requirePrimary();
     } else {
       claim = Claim.present(database.connection(), leases);
@@ -78,7 +79,10 @@ final class ManagedTransaction implements TransactionSynchronization {
     ALL.get().add(this);
   }
 
-  /** Reports whether it has committed or rolled back, so that only its callbacks still run. */
+  /**
+   * Reports whether the transaction has committed or rolled back, so that only its callbacks still
+   * run.
+   */
   boolean isFinished() {
     return finished;
   }
@@ -94,7 +98,7 @@ final class ManagedTransaction implements TransactionSynchronization {
     return HIGHEST_PRECEDENCE;
   }
 
-  /** Runs after any manager's inner transaction, which may have ended this one's claim. */
+  /** Runs after any manager's inner transaction, which may have ended this transaction's claim. */
   @Override
   public void resume() {
     if (claim != null && !finished && database.sharesConnections()) {
@@ -102,7 +106,7 @@ final class ManagedTransaction implements TransactionSynchronization {
     }
   }
 
-  /** The next commit is the manager's own. */
+  /** Stops watching the connection, because the next commit is the manager's own. */
   @Override
   public void beforeCompletion() {
     stopWatching.run();
@@ -125,7 +129,7 @@ final class ManagedTransaction implements TransactionSynchronization {
     }
   }
 
-  /** Runs after the application's synchronizations. */
+  /** Checks the claim. It runs after the application's synchronizations. */
   void checkBeforeCommit() {
     if (claim == null || execution.isRollbackOnly()) {
       return; // JPA rolls back in its commit
@@ -154,7 +158,7 @@ final class ManagedTransaction implements TransactionSynchronization {
       return;
     }
     if (refusal != null) {
-      throw counts.failed(refusal); // Spring replaces it if the rollback fails too
+      throw counts.failed(refusal); // Spring replaces the refusal if the rollback fails too
     }
     if (failure instanceof RuntimeException error) {
       failed(error);

@@ -16,7 +16,8 @@ import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 
 /**
- * Publishes metrics through Micrometer. No tag holds a resource name, because those are unbounded.
+ * Publishes metrics through Micrometer. No tag holds a resource name, because the number of names
+ * is unbounded.
  */
 @Configuration(proxyBeanMethods = false)
 @ConditionalOnClass(MeterBinder.class)

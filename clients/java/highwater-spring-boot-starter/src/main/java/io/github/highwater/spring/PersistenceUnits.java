@@ -30,9 +30,9 @@ final class PersistenceUnits {
   }
 
   /**
-   * Covers every factory, because the application can write through one that has no manager. Those
-   * with a manager have passed {@link #obstacle}. Work under a lease may never use the others, so
-   * theirs are only logged.
+   * Covers every factory, because the application can write through a factory that has no manager.
+   * The factories with a manager have passed {@link #obstacle}. Work under a lease may never use
+   * the other factories, so their obstacles are only logged.
    */
   static void coverAll(ListableBeanFactory beans, HighwaterProperties.Transactions settings) {
     for (String name :
@@ -75,7 +75,10 @@ final class PersistenceUnits {
     return Optional.empty();
   }
 
-  /** These classes can also give all tenants the same pool, and do not tell whether they do. */
+  /**
+   * Returns a risk if the factory can choose a pool for each tenant. Hibernate's providers can also
+   * give all tenants the same pool, and do not reveal whether they do.
+   */
   private static Optional<String> tenants(EntityManagerFactory factory) {
     var hibernate = factory.unwrap(SessionFactoryImplementor.class);
     Object tenants = hibernate.getServiceRegistry().getService(MultiTenantConnectionProvider.class);

@@ -12,7 +12,7 @@ final class PoolMetadata {
 
   private PoolMetadata() {}
 
-  /** Returns a provider that shows the given one the pools behind the proxies. */
+  /** Returns a provider that passes the pools behind the proxies to the given provider. */
   static Object behindHooks(Object bean) {
     if (bean instanceof DataSourcePoolMetadataProvider provider) {
       return (DataSourcePoolMetadataProvider)

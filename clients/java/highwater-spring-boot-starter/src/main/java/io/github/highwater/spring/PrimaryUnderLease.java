@@ -20,7 +20,10 @@ final class PrimaryUnderLease extends DelegatingDataSource {
     this.primary = primary;
   }
 
-  /** Returns nothing if the data source has no replica. Installing again changes nothing. */
+  /**
+   * Replaces the data source's replica, or returns nothing if it has no replica. Installing again
+   * changes nothing.
+   */
   static Optional<PrimaryUnderLease> install(DataSource dataSource) {
     return lazyProxy(dataSource)
         .map(lazy -> {
@@ -42,7 +45,7 @@ final class PrimaryUnderLease extends DelegatingDataSource {
     return DataSources.unwrap(dataSource, LazyConnectionDataSourceProxy.class).map(Proxies::target);
   }
 
-  /** Spring has no getter. */
+  /** Reads the proxy's read-only data source from its field, because Spring has no getter. */
   private static DataSource replica(LazyConnectionDataSourceProxy lazy) {
     return (DataSource) new DirectFieldAccessor(lazy).getPropertyValue("readOnlyDataSource");
   }
@@ -61,7 +64,7 @@ final class PrimaryUnderLease extends DelegatingDataSource {
         : readOnly(primary.getConnection(user, password));
   }
 
-  /** The pool resets the flag when the connection returns. */
+  /** Makes the connection read-only. The pool resets the flag when the connection returns. */
   private static Connection readOnly(Connection connection) throws SQLException {
     try {
       if (!connection.getAutoCommit()) {

@@ -9,7 +9,8 @@ import java.util.concurrent.TimeoutException;
 
 /**
  * Examines a data source that the work may never use. A pool can take long to report that its
- * database is down, so an attempt has a thread of its own, and only the first gets much time.
+ * database is down, so an attempt has a thread of its own, and only the first attempt gets much
+ * time.
  *
  * <p>The first run waits as long as the pool does, or up to 3 s if the reader cannot see a guard.
  * Later runs wait up to 250 ms.
@@ -19,7 +20,7 @@ final class Probe {
 
   private final Callable<Access> examine;
   private FutureTask<Access> attempt; // guarded by this
-  private long deadline; // of the attempt, in System.nanoTime; guarded by this
+  private long deadline; // the attempt's deadline, in System.nanoTime; guarded by this
 
   Probe(Callable<Access> examine) {
     this.examine = examine;

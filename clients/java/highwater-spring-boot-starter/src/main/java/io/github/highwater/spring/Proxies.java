@@ -40,7 +40,11 @@ final class Proxies {
     }
   }
 
-  /** A public final method would run on the proxy's empty fields. Only the target calls others. */
+  /**
+   * Reports whether a subclass proxy would work. A public final method would run on the proxy's
+   * empty fields. Final methods that are not public are harmless, because only the target calls
+   * them.
+   */
   private static boolean canSubclass(Class<?> type) {
     return !Modifier.isFinal(type.getModifiers())
         && !type.isSealed()
@@ -50,7 +54,10 @@ final class Proxies {
             .noneMatch(modifiers -> Modifier.isFinal(modifiers) && !Modifier.isStatic(modifiers));
   }
 
-  /** Where a method returns the target, Spring's first callback returns the proxy instead. */
+  /**
+   * Makes the unwrapping methods return the target. Where a method returns the target, Spring's
+   * first callback returns the proxy instead.
+   */
   @SuppressWarnings("ReferenceEquality")
   private static void letUnwrap(Factory proxy, Object target) {
     var advised = (org.springframework.cglib.proxy.MethodInterceptor) proxy.getCallback(0);

@@ -25,8 +25,8 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * thread's work under one lease.
  *
  * <p>Threads that each hold a connection and wait for another can exhaust a pool for good. So a
- * thread that holds one seals on that. Where it cannot, it leaves the seal to the {@link
- * DataSourceHook}, which makes it on the first connection that the work borrows.
+ * thread that holds a connection seals on that connection. Where it cannot, it leaves the seal to
+ * the {@link DataSourceHook}, which seals on the first connection that the work borrows.
  */
 final class Seal {
   /** The time allowed where no acquisition gives a limit. */
@@ -95,7 +95,10 @@ final class Seal {
     }
   }
 
-  /** Unless a bound connection is hidden, the work reads on it without passing the hook. */
+  /**
+   * Examines a data source whose connection may be bound to this thread. Unless a bound connection
+   * is hidden, the work reads on it without passing the hook.
+   */
   private void add(DataSourceBean bean) {
     bean.inspect();
     if (TransactionSynchronizationManager.getResource(bean.target())
@@ -134,7 +137,7 @@ final class Seal {
     return LeaseScope.open(lease, suspends ? new Suspension(databases.values()) : null);
   }
 
-  /** Runs an acquisition, to whose options it adds this seal. */
+  /** Runs an acquisition, after adding this seal to its options. */
   <T> T acquire(HoldOptions options, Function<HoldOptions, T> hold) {
     Optional<Sealer> own = options.sealer();
     var sealer =
@@ -159,7 +162,8 @@ final class Seal {
     try {
       return hold.apply(options.seal(sealer));
     } finally {
-      // The client seals on a thread of its own, and does not wait for it once it has given up.
+      // The client seals on a thread of its own, and does not wait for that thread once the hold
+      // has given up.
       synchronized (this) {
         connectionsReturned = true;
       }
@@ -181,7 +185,8 @@ final class Seal {
   }
 
   private void apply(DataSource dataSource, Lease lease, Duration limit) {
-    List<DataSourceBean> beans = coverage.behind(dataSource); // before a scope can replace them
+    // Looked up before the seal, during which a scope can replace the beans.
+    List<DataSourceBean> beans = coverage.behind(dataSource);
     if (!onHeldConnection(usable.get(dataSource), lease, limit)) {
       if (holdsConnection && canDefer && DataSourceHook.behind(dataSource).isPresent()) {
         return;
@@ -197,8 +202,8 @@ final class Seal {
     }
     try {
       if (!suspends && !held.getAutoCommit()) {
-        held.commit(); // the work will use it, and must not inherit the snapshot of an earlier
-        // query
+        // The work will use this connection, and must not inherit the snapshot of an earlier query.
+        held.commit();
       }
       Guards.of(DataSourceBean.lending(held)).seal(lease, limit);
       return true;

@@ -11,14 +11,16 @@ enum SqlKind {
   WRITE,
   /** A write that is also {@link #DDL}. */
   TRUNCATE,
-  /** Commits on MariaDB and MySQL. On PostgreSQL, some of it cannot run in a transaction. */
+  /**
+   * DDL, which commits on MariaDB and MySQL. On PostgreSQL, some DDL cannot run in a transaction.
+   */
   DDL,
   COMMIT,
   /** A procedure call, which may write, but may also commit. */
   CALL,
   /** A call of the guard: the transaction presents its own tokens. */
   CLAIM,
-  /** Begins a transaction or locks tables behind the driver's back. */
+  /** Begins a transaction or locks tables without the driver's knowledge. */
   CONTROL,
   OTHER;
 
@@ -53,7 +55,10 @@ enum SqlKind {
     };
   }
 
-  /** The next word can follow a comment, or be inside one that the server runs. */
+  /**
+   * Reports whether the rest of a statement makes it DDL. The next word can follow a comment, or be
+   * inside a comment that the server runs.
+   */
   private static boolean continuesAsDdl(String rest) {
     boolean runsComment = rest.stripLeading().startsWith("/*!");
     return !startsWith(NOT_DDL, rest, runsComment ? 0 : firstWord(rest));

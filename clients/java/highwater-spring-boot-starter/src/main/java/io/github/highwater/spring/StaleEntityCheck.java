@@ -34,10 +34,12 @@ import org.springframework.util.ReflectionUtils;
 
 /**
  * Refuses to write, under a lease, an entity that was loaded without that lease and has changed in
- * the database since. The write would undo another holder's with a valid token, so no guard can
- * reject it. A version is not enough: it does not cover the children of a one-to-many association.
+ * the database since. The write would undo another holder's write with a valid token, so no guard
+ * can reject it. A version is not enough: it does not cover the children of a one-to-many
+ * association.
  *
- * <p>Entities are recorded even without a lease, because any of them can be saved under one later.
+ * <p>Entities are recorded even without a lease, because any of them can be saved under a lease
+ * later.
  */
 final class StaleEntityCheck
     implements PostLoadEventListener,
@@ -49,7 +51,9 @@ final class StaleEntityCheck
         PreCollectionUpdateEventListener,
         PreCollectionRemoveEventListener {
 
-  /** What the database held, and the leases under which that is known to be current. */
+  /**
+   * The state that the database held, and the leases under which that state is known to be current.
+   */
   private record Loaded(EntityPersister persister, Object state, List<Lease> leases) {}
 
   private final WeakIdentityMap<Loaded> loaded = new WeakIdentityMap<>();
@@ -184,7 +188,10 @@ final class StaleEntityCheck
     }
   }
 
-  /** The method's return type differs between versions of Hibernate. */
+  /**
+   * Calls the event's getSession by reflection, because its return type differs between versions of
+   * Hibernate.
+   */
   private static SharedSessionContract sessionOf(Object event) {
     return (SharedSessionContract)
         ReflectionUtils.invokeMethod(

@@ -8,8 +8,8 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 
 /**
  * Hides a thread's connections and persistence contexts from work under a lease, because they can
- * hold data from before the seal. They outlast a transaction until its last callback returns, and
- * also exist under the propagations {@code SUPPORTS} and {@code NOT_SUPPORTED}.
+ * hold data from before the seal. These resources outlast a transaction until its last callback
+ * returns, and also exist under the propagations {@code SUPPORTS} and {@code NOT_SUPPORTED}.
  */
 final class Suspension {
   private final List<TransactionSynchronization> synchronizations; // null if they were inactive
@@ -38,7 +38,7 @@ final class Suspension {
     TransactionSynchronizationManager.clear();
   }
 
-  /** Must be called once, on the same thread. */
+  /** Restores what was hidden. Call it once, on the same thread. */
   void resume() {
     resources.forEach(TransactionSynchronizationManager::bindResource);
     TransactionSynchronizationManager.setCurrentTransactionName(name);

@@ -6,8 +6,8 @@ import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 
 /**
- * Attaches values to objects without keeping those alive. Thread-safe. The weak maps of the JDK and
- * Spring call {@code equals}, by which two copies of an entity are often the same.
+ * Attaches values to objects without keeping the objects alive. Thread-safe. The weak maps of the
+ * JDK and Spring call {@code equals}, by which two copies of an entity are often the same.
  */
 final class WeakIdentityMap<V> {
   private final Map<Object, V> values = new ConcurrentHashMap<>();

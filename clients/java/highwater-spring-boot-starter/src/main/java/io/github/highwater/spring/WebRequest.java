@@ -14,7 +14,10 @@ final class WebRequest {
 
   private WebRequest() {}
 
-  /** Runs an action when this thread has finished its request. Without one, does nothing. */
+  /**
+   * Runs an action when this thread has finished its request. Does nothing if the thread has no
+   * request.
+   */
   static void atEnd(Runnable action) {
     RequestAttributes request = PRESENT ? RequestContextHolder.getRequestAttributes() : null;
     if (request == null) {
@@ -24,7 +27,7 @@ final class WebRequest {
     request.registerDestructionCallback(
         "highwater." + UUID.randomUUID(),
         () -> {
-          // Applications copy a request's attributes to workers, whose jobs outlast it.
+          // Applications copy a request's attributes to workers, whose jobs outlast the request.
           if (thread.equals(Thread.currentThread())) {
             action.run();
           }
