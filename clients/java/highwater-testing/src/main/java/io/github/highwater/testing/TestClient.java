@@ -70,10 +70,10 @@ public final class TestClient implements Client {
   }
 
   /**
-   * Ends a resource's lease and minimum hold, and tells its holder at once. The first waiter
-   * follows.
+   * Ends a resource's lease and minimum hold, and tells its holder at once. The first waiter then
+   * gets the resource.
    *
-   * @throws HighwaterException with the code {@code not-held} if it has neither
+   * @throws HighwaterException with the code {@code not-held} if the resource has neither
    */
   public void revoke(String resource) {
     Validate.name("resource", resource);
@@ -109,7 +109,7 @@ public final class TestClient implements Client {
   @Override
   public Lease hold(String name, HoldOptions options) {
     HeldLease lease = client.hold(name, options);
-    // It may have been taken just after its grant, when tell() could not find it yet.
+    // The lease may have been revoked just after its grant, when tell() could not find it yet.
     onLoop(() -> {
       if (!cluster.holds(lease.resource(), lease.token())) {
         tell(lease.resource(), lease.token(), "revoked");
@@ -165,7 +165,10 @@ public final class TestClient implements Client {
     client.close(0);
   }
 
-  /** Tells the resource's holders, up to a token, what their next renewal would. */
+  /**
+   * Tells the resource's holders, up to the given token, that their leases have ended, as their
+   * next renewal would.
+   */
   private void tell(String resource, long token, String reason) {
     Stream.concat(client.leases().stream(), rivals.values().stream())
         .filter(lease -> lease.resource().equals(resource) && lease.token() <= token)
