@@ -193,7 +193,7 @@ func (r *simRun) causePodFault(m *simMachine) {
 		fault("a second operator begins")
 		second := r.newPodRun(r.request)
 		r.others.Go(func() {
-			time.Sleep(time.Millisecond)
+			time.Sleep(time.Duration(second.number) * time.Millisecond) // two can begin at one step
 			second.recover()
 		})
 	}
