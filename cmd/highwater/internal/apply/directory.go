@@ -13,8 +13,11 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/lostquorum"
+	"github.com/highwater/highwater/cmd/highwater/internal/nodeapi"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 	"github.com/highwater/highwater/cmd/highwater/internal/survey"
+	"github.com/highwater/highwater/cmd/highwater/internal/versioned"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/hint"
 )
@@ -25,7 +28,7 @@ type directory struct {
 	nodes   map[string]setup.Files // before the update
 	update  *setup.Update
 	record  directoryRecord
-	lineage lineage
+	lineage lostquorum.Lineage
 	stored  setup.Files // the record and the lineage on disk, by name; nil before the first run
 	// changed means that the run has written to the directory.
 	changed bool
@@ -33,7 +36,7 @@ type directory struct {
 
 // readDirectory plans the update. It writes nothing.
 func readDirectory(r Request) (*directory, error) {
-	d := &directory{path: r.Dir, stored: setup.Files{}, lineage: lineage{Version: recordVersion}}
+	d := &directory{path: r.Dir, stored: setup.Files{}, lineage: lostquorum.Lineage{Version: versioned.Version}}
 	var err error
 	if d.nodes, err = setup.ReadNodes(r.Dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("--dir: %w", err)
@@ -75,7 +78,7 @@ func (d *directory) lists(id string) bool {
 }
 
 // load leaves a record as it is if the directory lacks its file.
-func load[R record](d *directory, name string, into *R) error {
+func load[R directoryRecord | lostquorum.Lineage](d *directory, name string, into *R) error {
 	path := filepath.Join(d.path, name)
 	content, err := os.ReadFile(path)
 	d.stored[name] = content
@@ -84,8 +87,8 @@ func load[R record](d *directory, name string, into *R) error {
 	} else if err != nil {
 		return err
 	}
-	decoded, err := decodeRecord[R](content)
-	if errors.Is(err, errNewerRecord) {
+	decoded, err := versioned.Decode[R](content)
+	if errors.Is(err, versioned.ErrNewer) {
 		return hint.With(fmt.Errorf("%s %w", path, err), "use that release")
 	} else if err != nil {
 		return hint.With(fmt.Errorf("%s %w", path, err), "restore it from where you store the directory")
@@ -96,7 +99,7 @@ func load[R record](d *directory, name string, into *R) error {
 
 // readRecord adopts a directory that has none.
 func (d *directory) readRecord() error {
-	d.record = directoryRecord{Version: recordVersion, Adopted: map[string]checksums{}}
+	d.record = directoryRecord{Version: versioned.Version, Adopted: map[string]checksums{}}
 	for id, files := range d.nodes {
 		d.record.Adopted[id] = checksumsOf(files)
 	}
@@ -116,11 +119,11 @@ func (d *directory) readRecord() error {
 }
 
 // checkDropped fails if the addresses that the member lists lose could let a second cluster form.
-func (d *directory) checkDropped(ctx context.Context, c *cluster, removed []string) error {
+func (d *directory) checkDropped(ctx context.Context, c *nodeapi.Cluster, removed []string) error {
 	if len(d.update.Dropped) == 0 {
 		return nil
 	}
-	views, err := c.api.ask(ctx, c.access, c.access.Endpoints)
+	views, err := c.API.Ask(ctx, c.Access, c.Access.Endpoints)
 	if err != nil {
 		return err
 	}
@@ -191,9 +194,9 @@ func (d *directory) saveRecord() error { return save(d, directoryRecordFile, d.r
 func (d *directory) saveLineage() error { return save(d, directoryLineageFile, d.lineage) }
 
 // save writes only a record that has changed, because the directory may be read-only.
-func save[R record](d *directory, name string, r R) error {
-	content := encodeRecord(r)
-	if old, err := decodeRecord[R](d.stored[name]); err == nil && bytes.Equal(encodeRecord(*old), content) {
+func save[R directoryRecord | lostquorum.Lineage](d *directory, name string, r R) error {
+	content := versioned.Encode(r)
+	if old, err := versioned.Decode[R](d.stored[name]); err == nil && bytes.Equal(versioned.Encode(*old), content) {
 		return nil
 	}
 	if err := setup.WriteFile(filepath.Join(d.path, name), content); err != nil {

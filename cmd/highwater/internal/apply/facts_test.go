@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/certs"
+	"github.com/highwater/highwater/cmd/highwater/internal/lostquorum"
+	"github.com/highwater/highwater/cmd/highwater/internal/nodeapi"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 	"github.com/highwater/highwater/httpapi/wire"
 )
@@ -34,9 +36,9 @@ type world struct{ *facts }
 
 // newWorld returns a healthy cluster that matches its directory. n1 is the leader.
 func newWorld() world {
-	w := world{&facts{now: time.Now(), lineage: new(lineage), record: directoryRecord{Revisions: []string{"first"}, Formed: true}}}
-	w.cluster = newClusterState()
-	w.cluster.current = wire.Cluster{ClusterID: "c", Leader: "n1", FeatureLevel: testLevel}
+	w := world{&facts{now: time.Now(), lineage: new(lostquorum.Lineage), record: directoryRecord{Revisions: []string{"first"}, Formed: true}}}
+	w.cluster = nodeapi.NewState()
+	w.cluster.Current = wire.Cluster{ClusterID: "c", Leader: "n1", FeatureLevel: testLevel}
 	w.add("n1 n2 n3")
 	w.cas = casOf(w.node("n1").want)
 	return w
@@ -71,8 +73,8 @@ func (w world) add(ids string) {
 			hasData: true, installed: true, binary: "/usr/bin/highwater", enabled: true, running: settingsOf(files),
 			installedLevel: testLevel, runningLevel: testLevel, check: checkResult{level: testLevel, environment: settingsOf(files)},
 		})
-		w.cluster.current.Nodes = append(w.cluster.current.Nodes, wire.Node{ID: id, Role: wire.RoleFollower, Healthy: true})
-		w.cluster.views[id] = wire.Cluster{ClusterID: "c", Node: id}
+		w.cluster.Current.Nodes = append(w.cluster.Current.Nodes, wire.Node{ID: id, Role: wire.RoleFollower, Healthy: true})
+		w.cluster.Views[id] = wire.Cluster{ClusterID: "c", Node: id}
 	}
 }
 
@@ -117,13 +119,13 @@ func (w world) revokeApp() { w.write(strings.Join(idsOf(w.machines), " "), authF
 // silence makes members unhealthy.
 func (w world) silence(ids string) {
 	for id := range strings.FieldsSeq(ids) {
-		delete(w.cluster.views, id)
-		for i, n := range w.cluster.current.Nodes {
-			w.cluster.current.Nodes[i].Healthy = n.Healthy && n.ID != id
+		delete(w.cluster.Views, id)
+		for i, n := range w.cluster.Current.Nodes {
+			w.cluster.Current.Nodes[i].Healthy = n.Healthy && n.ID != id
 		}
 	}
-	if len(w.cluster.views) == 0 {
-		w.cluster = newClusterState()
+	if len(w.cluster.Views) == 0 {
+		w.cluster = nodeapi.NewState()
 	}
 }
 
@@ -155,7 +157,7 @@ func (w world) firstDay() {
 
 func (w world) expel(ids string) {
 	w.silence(ids)
-	w.cluster.current.Nodes = slices.DeleteFunc(w.cluster.current.Nodes, func(n wire.Node) bool {
+	w.cluster.Current.Nodes = slices.DeleteFunc(w.cluster.Current.Nodes, func(n wire.Node) bool {
 		return slices.Contains(strings.Fields(ids), n.ID)
 	})
 }

@@ -7,12 +7,13 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+	"github.com/highwater/highwater/cmd/highwater/internal/versioned"
 )
 
 // HasFormed reports whether a directory has a record which says that its cluster has existed.
 func HasFormed(dir string) bool {
 	content, _ := os.ReadFile(filepath.Join(dir, directoryRecordFile)) // only apply requires an intact record
-	record, err := decodeRecord[directoryRecord](content)
+	record, err := versioned.Decode[directoryRecord](content)
 	return err == nil && record.Formed
 }
 
@@ -31,7 +32,7 @@ func (f *facts) isMarkedFormed() bool {
 
 // hasHadLeader reports whether this run or an earlier one has seen a leader. Until then, the founders may still need
 // to form the cluster.
-func (r *Run) hasHadLeader() bool { return r.cluster.hasLeader() || r.dir.record.FeatureLevel > 0 }
+func (r *Run) hasHadLeader() bool { return r.cluster.HasLeader() || r.dir.record.FeatureLevel > 0 }
 
 // markDirectory and lacksFormed see to it that lost disks do not lead to a second cluster. The setting is a record of
 // what has happened, so no plan shows it, and a machine gets it even while its other settings wait for a restart.

@@ -28,7 +28,7 @@ func (p *planner) keepRollbackPossible() {
 	// holders are certain to hold the level back. A machine that cannot be inspected may return with a newer binary.
 	holders := map[string]bool{}
 	for _, m := range slices.Concat(p.fit(), usable(p.leaving)) {
-		isMember := p.cluster.isMember(m.id) || !p.cluster.exists() && m.hasData
+		isMember := p.cluster.IsMember(m.id) || !p.cluster.Exists() && m.hasData
 		if isMember && (m.running == nil || m.runningLevel <= level || !m.hasData) {
 			holders[m.id] = true
 		}
@@ -39,7 +39,7 @@ func (p *planner) keepRollbackPossible() {
 	}
 	// raises reports whether a step must be left out. Otherwise, it notes whether the node holds the level back afterwards.
 	raises := func(m *machine, verb string, holdsAfterwards bool) bool {
-		mayHold := holders[m.id] || m.failure != "" && p.cluster.isMember(m.id)
+		mayHold := holders[m.id] || m.failure != "" && p.cluster.IsMember(m.id)
 		isLast := len(holders) == 0 || len(holders) == 1 && holders[m.id]
 		switch {
 		case holdsAfterwards:

@@ -26,7 +26,7 @@ func (f *facts) whyTooOld(m *machine) string {
 // runningTooOld returns the versions of the nodes that run one before [version.Oldest], by their IDs.
 func (f *facts) runningTooOld() map[string]string {
 	old := map[string]string{}
-	for _, n := range f.cluster.current.Nodes { // ssh may not reach these
+	for _, n := range f.cluster.Current.Nodes { // ssh may not reach these
 		if n.Healthy && isTooOld(n.Version) {
 			old[n.ID] = n.Version
 		}

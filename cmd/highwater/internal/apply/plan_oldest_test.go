@@ -51,7 +51,7 @@ func TestNoNodeStartsBesideOneThatIsTooOld(t *testing.T) {
 				w.runs(all, version.Oldest)
 				w.offerVersion(current)
 				*w.node("n3") = machine{id: "n3", failure: "no route"}
-				w.cluster.current.Nodes[2].Version = old
+				w.cluster.Current.Nodes[2].Version = old
 			},
 			refusal: "and n3 runs v0.14.0: ",
 		},

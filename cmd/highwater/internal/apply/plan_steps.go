@@ -3,6 +3,8 @@ package apply
 import (
 	"cmp"
 	"slices"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/lostquorum"
 )
 
 // action is the kind of a step. A run takes its steps in the order of these constants.
@@ -47,7 +49,7 @@ type plan struct {
 	steps []step
 
 	// recovery is nil for an ordinary run.
-	recovery *recoveryPlan
+	recovery *lostquorum.Plan
 	// forms means that the nodes of actStart form a new cluster.
 	forms bool
 	// revoked is for the machines' records.

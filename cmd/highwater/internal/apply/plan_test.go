@@ -181,11 +181,11 @@ func TestPlanOfMembers(t *testing.T) {
 		"a removal waits for the starts that restore the quorum": {func(w world) {
 			w.stop("n2 n3")
 			w.remove("n2")
-			w.Start, w.cluster.current.Leader = []string{"n3"}, ""
+			w.Start, w.cluster.Current.Leader = []string{"n3"}, ""
 		}, "start n3, remove n2", ""},
 		"without a leader, a node that fails its check keeps no key alive": {func(w world) {
 			w.revokeApp()
-			w.cluster.current.Leader, w.node("n3").check.failure = "", "bad"
+			w.cluster.Current.Leader, w.node("n3").check.failure = "", "bad"
 		}, "copy n3 keys, copy n1 keys, copy n2 keys", "n3 cannot be used"},
 		"an interrupted removal": {func(w world) { w.expel("n3"); w.remove("n3") }, "remove n3", ""},
 		"a finished removal": {func(w world) {
@@ -231,7 +231,7 @@ func TestPlanDisturbsNoRecovery(t *testing.T) {
 			pause(w)
 		}, "copy n1 keys, copy n2 keys, copy n3 keys", "a recovery is unfinished"},
 		"a paused node": {func(w world) {
-			w.cluster.views["n2"] = wire.Cluster{ClusterID: "c", Nodes: []wire.Node{{ID: "n2", Paused: true}}}
+			w.cluster.Views["n2"] = wire.Cluster{ClusterID: "c", Nodes: []wire.Node{{ID: "n2", Paused: true}}}
 			w.set(all, setting)
 		}, "", "a recovery is unfinished"},
 	})

@@ -9,20 +9,13 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/lostquorum"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 	"github.com/highwater/highwater/internal/version"
 )
 
-// Step is a line of a plan. It contains no secret.
-type Step struct {
-	// Action is update, copy, enable, remove, start, restart, abandon or caution, or in a recovery back-up, stop, recover,
-	// set-aside or finish.
-	Action string `json:"action"`
-	Node   string `json:"node,omitempty"`
-	Text   string `json:"text"`
-	// Details are the settings and API keys that the step changes.
-	Details []string `json:"details,omitempty"`
-}
+// Step is a line of a plan.
+type Step = lostquorum.Step
 
 // Node is what a plan means for a node's version. A version is empty if it is unknown, or if the node has no binary.
 type Node struct {
@@ -56,7 +49,7 @@ func (p *plan) nodes(f *facts) (nodes []Node) {
 
 func (p *plan) node(f *facts, m *machine) Node {
 	n := Node{ID: m.id, Host: m.host, VersionBefore: m.runningVersion, State: f.stateOf(m)}
-	if member := f.cluster.member(m.id); member.Healthy || m.failure != "" {
+	if member := f.cluster.Member(m.id); member.Healthy || m.failure != "" {
 		n.VersionBefore = cmp.Or(member.Version, n.VersionBefore)
 	}
 	n.VersionAfter = n.VersionBefore
@@ -91,7 +84,9 @@ func (p *plan) lines(f *facts) (lines []Step) {
 }
 
 func (p *plan) linesOf(f *facts, s step) (lines []Step) {
-	line := func(action, text string, details ...string) []Step { return []Step{{action, s.id, text, details}} }
+	line := func(action, text string, details ...string) []Step {
+		return []Step{{Action: action, Node: s.id, Text: text, Details: details}}
+	}
 	switch s.action {
 	case actUpdate:
 		for _, change := range f.changes {
@@ -176,4 +171,47 @@ func (f *facts) settingDetails(before, after map[string]string) (details []strin
 		details = append(details, fmt.Sprintf("%s: %s -> %s", name, show(before), show(after)))
 	}
 	return details
+}
+
+// stateOf says in a few words what a recovery has found on a machine.
+func (f *facts) stateOf(m *machine) string {
+	switch {
+	case f.Recovery == nil:
+		return ""
+	case m.lost:
+		return "lost"
+	case m.isNew() && !m.data.InMemory && m.data.Problem == "":
+		return "new"
+	}
+	return m.node().State()
+}
+
+// recoveryLines describes a recovery in the order of its steps.
+func (p *plan) recoveryLines(f *facts) []Step {
+	steps := func(actions ...action) (lines []Step) {
+		for _, s := range p.steps {
+			if slices.Contains(actions, s.action) {
+				lines = append(lines, p.linesOf(f, s)...)
+			}
+		}
+		return lines
+	}
+	var stop []Step
+	for _, m := range slices.Concat(f.named(p.recovery.Cleared), usable(f.leaving)) {
+		if m.enabled || !m.isStopped() {
+			stop = append(stop, Step{Action: "stop", Node: m.id, Text: "stop " + m.id + ", and disable its service"})
+		}
+	}
+	lines := append(steps(actUpdate), f.forRecovery().Lines(p.recovery, append(stop, steps(actCopy)...), steps(actStart, actRestart))...)
+	if !p.recovery.Begins() {
+		return lines
+	}
+	lost := slices.Clone(f.Recovery.Lost)
+	for _, old := range f.lineage.Abandoned {
+		lost = append(lost, old.Node+"="+old.Cluster)
+	}
+	for _, name := range lost {
+		lines = append(lines, Step{Action: "caution", Text: "caution: the machine of " + name + " must never boot with its data"})
+	}
+	return lines
 }

@@ -1,21 +1,13 @@
 package apply
 
 import (
-	"bytes"
-	"encoding/json/jsontext"
-	"encoding/json/v2"
-	"errors"
-	"fmt"
 	"slices"
-
-	"github.com/highwater/highwater/internal/textfile"
 )
 
 // Two records tell a change from an outdated directory, and from an edit on a machine. Neither holds a secret.
 const (
 	directoryRecordFile = "applied.json"
 	machineRecordFile   = ".applied"
-	recordVersion       = 1
 )
 
 // directoryRecord is kept in the cluster's directory.
@@ -54,41 +46,4 @@ func (c checksums) accept(name, sum string) bool {
 
 func (r directoryRecord) knows(m *machineRecord) bool {
 	return m != nil && slices.Contains(r.Revisions, m.Revision)
-}
-
-type record interface {
-	directoryRecord | machineRecord | lineage | kubernetesRecord
-}
-
-var errNewerRecord = errors.New("was written by a newer release of highwater")
-
-func decodeRecord[R record](content []byte) (*R, error) {
-	text, err := textfile.Decode(content) // Git may have converted the line endings
-	if err != nil {
-		return nil, err
-	}
-	var header struct {
-		Version int `json:"version"`
-	}
-	switch err := json.Unmarshal(text, &header); {
-	case err != nil:
-		return nil, fmt.Errorf("is corrupt: %w", err)
-	case header.Version > recordVersion:
-		return nil, errNewerRecord
-	case header.Version != recordVersion:
-		return nil, fmt.Errorf("is corrupt: version must be %d", recordVersion)
-	}
-	decoded := new(R)
-	if err := json.Unmarshal(text, decoded, json.RejectUnknownMembers(true)); err != nil {
-		return nil, fmt.Errorf("is corrupt: %w", err)
-	}
-	return decoded, nil
-}
-
-func encodeRecord[R record](record R) []byte {
-	var text bytes.Buffer
-	if err := json.MarshalWrite(&text, record, json.Deterministic(true), jsontext.WithIndent("  "), jsontext.AllowInvalidUTF8(true)); err != nil {
-		panic(err)
-	}
-	return append(text.Bytes(), '\n')
 }

@@ -7,7 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/lostquorum"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+	"github.com/highwater/highwater/cmd/highwater/internal/versioned"
 	"github.com/highwater/highwater/internal/testkit"
 )
 
@@ -21,10 +23,10 @@ func TestRecordsMatchTheirGoldenFiles(t *testing.T) {
 	w.node("n1").have[authFile], w.Overwrite = files[authFile], []string{"n1"}
 	w.revokeApp()
 	checkGolden(t, "testdata/machine-v1.json", machineRecord{
-		Version: recordVersion, Revision: "second", Files: checksumsOf(files), Revoked: w.decide().revoked, New: true,
+		Version: versioned.Version, Revision: "second", Files: checksumsOf(files), Revoked: w.decide().revoked, New: true,
 	})
 	checkGolden(t, "testdata/directory-v1.json", directoryRecord{
-		Version: recordVersion, Revisions: []string{"first", "second"}, Formed: true, FeatureLevel: 4,
+		Version: versioned.Version, Revisions: []string{"first", "second"}, Formed: true, FeatureLevel: 4,
 		Hosts: map[string]string{"n1": "fd00::1", "n2": "b.example"}, Adopted: map[string]checksums{"n1": checksumsOf(files)},
 	})
 }
@@ -33,12 +35,12 @@ func checkGolden[R directoryRecord | machineRecord](t *testing.T, path string, r
 	t.Helper()
 	golden, err := os.ReadFile(path)
 	testkit.Must(t, err)
-	if got := encodeRecord(record); string(got) != string(golden) {
-		t.Errorf("encodeRecord returned\n%s\nwant %s", got, path)
+	if got := versioned.Encode(record); string(got) != string(golden) {
+		t.Errorf("versioned.Encode returned\n%s\nwant %s", got, path)
 	}
 	for _, text := range []string{string(golden), "\ufeff" + strings.ReplaceAll(string(golden), "\n", "\r\n")} {
-		if got, err := decodeRecord[R]([]byte(text)); err != nil || !reflect.DeepEqual(*got, record) {
-			t.Errorf("decodeRecord(%q) returned %v and %v, want %v", text, got, err, record)
+		if got, err := versioned.Decode[R]([]byte(text)); err != nil || !reflect.DeepEqual(*got, record) {
+			t.Errorf("versioned.Decode(%q) returned %v and %v, want %v", text, got, err, record)
 		}
 	}
 }
@@ -47,8 +49,8 @@ func TestUnknownRecordsAreNotMisread(t *testing.T) {
 	for text, newer := range map[string]bool{
 		`{"version":2,"files":3}`: true, `{"version":1,"more":true}`: false, `{}`: false, ``: false, "<<<<<<< HEAD\n": false,
 	} {
-		if _, err := decodeRecord[machineRecord]([]byte(text)); err == nil || errors.Is(err, errNewerRecord) != newer {
-			t.Errorf("decodeRecord(%q) returned %v, want an error that blames a newer release: %t", text, err, newer)
+		if _, err := versioned.Decode[machineRecord]([]byte(text)); err == nil || errors.Is(err, versioned.ErrNewer) != newer {
+			t.Errorf("versioned.Decode(%q) returned %v, want an error that blames a newer release: %t", text, err, newer)
 		}
 	}
 }
@@ -67,23 +69,44 @@ func FuzzRecord(f *testing.F) {
 	testkit.Must(f, err)
 	f.Add(golden)
 	f.Fuzz(func(t *testing.T, content []byte) {
-		record, err := decodeRecord[machineRecord](content)
+		record, err := versioned.Decode[machineRecord](content)
 		if err != nil {
 			return
 		}
-		again, err := decodeRecord[machineRecord](encodeRecord(*record))
+		again, err := versioned.Decode[machineRecord](versioned.Encode(*record))
 		if err != nil || again.Revision != record.Revision || len(again.Files) != len(record.Files) {
-			t.Errorf("after encoding %v, decodeRecord returned %v and %v", record, again, err)
+			t.Errorf("after encoding %v, versioned.Decode returned %v and %v", record, again, err)
 		}
 	})
+}
+
+func TestEachPhaseIsStoredInTheFieldsOfVersion1(t *testing.T) {
+	for fields, want := range map[string]lostquorum.Phase{
+		`"source":"none","started":false,"confirmed":false,"finished":false`:                   lostquorum.Stopping,
+		`"source":"none","sets_aside":true,"started":false,"confirmed":false,"finished":false`: lostquorum.Rewriting,
+		`"source":"backup","survivor":"n1","started":false,"confirmed":false,"finished":false`: lostquorum.Rewriting,
+		`"source":"none","started":true,"confirmed":false,"finished":false`:                    lostquorum.Started,
+		`"source":"none","started":true,"confirmed":true,"finished":false`:                     lostquorum.Confirmed,
+		`"source":"none","started":true,"confirmed":true,"finished":true`:                      lostquorum.Finished,
+	} {
+		stored := `{"version":1,"serial":1,"clusters":[],"recovery":{"id":"a",` + fields + `}}`
+		h, err := versioned.Decode[lostquorum.Lineage]([]byte(stored))
+		testkit.Must(t, err)
+		if again := strings.Join(strings.Fields(string(versioned.Encode(h))), ""); h.Recovery.Phase != want || again != stored {
+			t.Errorf("%s has the phase %d, and is written as %s; want %d, and no change", stored, h.Recovery.Phase, again, want)
+		}
+	}
+	if _, err := versioned.Decode[lostquorum.Lineage]([]byte(`{"version":1,"recovery":{"more":true}}`)); err == nil {
+		t.Error("Decode accepted a recovery with an unknown field, want an error")
+	}
 }
 
 func TestLineageOfVersion1IsReadAndWrittenUnchanged(t *testing.T) {
 	golden, err := os.ReadFile("testdata/lineage-v1.json")
 	testkit.Must(t, err)
-	h, err := decodeRecord[lineage](golden)
+	h, err := versioned.Decode[lostquorum.Lineage](golden)
 	testkit.Must(t, err)
-	if got := encodeRecord(*h); string(got) != string(golden) || !h.Recovery.isPending() || !h.made(h.Clusters[1]) || h.made(h.Clusters[0]) {
+	if got := versioned.Encode(*h); string(got) != string(golden) || !h.Recovery.IsPending() || !h.Made(h.Clusters[1]) || h.Made(h.Clusters[0]) {
 		t.Errorf("the lineage is written as\n%s\nwant the golden file, with an unfinished recovery that has made the second cluster", got)
 	}
 }

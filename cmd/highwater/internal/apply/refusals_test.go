@@ -42,7 +42,7 @@ func TestRefusals(t *testing.T) {
 		"a blank machine for a node that responds": {func(w world) { w.node("n2").have = nil }, "n2: the node responds"},
 		"a node that still runs elsewhere": {func(w world) {
 			w.wipe("n2")
-			w.Replace, w.cluster.current.Nodes[1].Healthy = []string{"n2"}, true
+			w.Replace, w.cluster.Current.Nodes[1].Healthy = []string{"n2"}, true
 		}, "n2: it still runs on another machine"},
 		"removing another node's machine": {func(w world) {
 			w.remove("n3")
@@ -52,7 +52,7 @@ func TestRefusals(t *testing.T) {
 			w.remove("n3")
 			w.node("n3").have[caFile], w.node("n3").record = []byte(newCA), nil
 		}, "n3: ssh leads to the machine of another node or cluster"},
-		"split brain": {func(w world) { w.cluster.views["n3"] = wire.Cluster{ClusterID: "other"} }, "different clusters"},
+		"split brain": {func(w world) { w.cluster.Views["n3"] = wire.Cluster{ClusterID: "other"} }, "different clusters"},
 
 		"an edit on a machine": {func(w world) { w.edit("n2", "HIGHWATER_PPROF=true") }, "n2: highwater.env (HIGHWATER_PPROF): edited on the machine"},
 		"a deleted file":       {func(w world) { delete(w.node("n2").have, "n2.key") }, "n2: n2.key: edited on the machine"},

@@ -70,8 +70,7 @@ func (r *Run) adjustKeys(context.Context) error {
 	f := &r.facts
 	r.revokes = slices.ContainsFunc(usable(f.machines), (*machine).hasRevokedKey)
 	// A lost machine must not join with its old API keys. An unfinished attempt has seen to that.
-	record := f.lineage.Recovery
-	recovers := f.Recovery != nil && !f.continues() && (!record.isPending() || record.Started)
+	recovers := f.Recovery != nil && !f.forRecovery().Continues() && !f.lineage.Recovery.IsRepeatable()
 	// The lost disk of a replaced node has the join key too. Once its successor has data, the replacement is complete.
 	isReplaced := func(m *machine) bool { return slices.Contains(f.Replace, m.id) && !m.hasData }
 	if recovers || slices.ContainsFunc(f.leaving, r.leavesWithJoinKey) || slices.ContainsFunc(usable(f.machines), isReplaced) {
@@ -89,7 +88,7 @@ func (r *Run) adjustKeys(context.Context) error {
 // the removal is complete, so that repeating the command changes nothing.
 func (r *Run) leavesWithJoinKey(m *machine) bool {
 	key := m.haveSettings["HIGHWATER_API_KEY"]
-	return r.dir.lists(m.id) || r.cluster.isMember(m.id) || r.dir.update.IsJoinKey(key)
+	return r.dir.lists(m.id) || r.cluster.IsMember(m.id) || r.dir.update.IsJoinKey(key)
 }
 
 // rotateJoinKey adds that to the update.
@@ -97,10 +96,10 @@ func (r *Run) rotateJoinKey() error {
 	if err := r.dir.plan(r.facts.Request, true); err != nil {
 		return err
 	}
-	u, earlier := r.dir.update, r.cluster.access.APIKeys
-	r.facts.changes, r.cluster.access = u.Changes, u.AccessDuring()
+	u, earlier := r.dir.update, r.cluster.Access.APIKeys
+	r.facts.changes, r.cluster.Access = u.Changes, u.AccessDuring()
 	for _, key := range earlier {
-		r.cluster.addKey(key)
+		r.cluster.AddKey(key)
 	}
 	for _, m := range r.facts.machines {
 		m.setWant(withPauseOf(m.have, u.NodeFiles(m.id, m.before)))

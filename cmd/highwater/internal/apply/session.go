@@ -19,6 +19,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/nodeapi"
 )
 
 //go:embed remote/*.sh
@@ -127,7 +129,7 @@ func connect(ctx context.Context, command []string) (*session, error) {
 
 // keepAlive sends empty lines. Without them, the machine soon releases its lock.
 func (s *session) keepAlive(ctx context.Context) {
-	for sleep(ctx, keepAliveInterval) == nil {
+	for nodeapi.Sleep(ctx, keepAliveInterval) == nil {
 		s.send([]byte("\n"), nil, new(atomic.Int64))
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/nodeapi"
 	"github.com/highwater/highwater/internal/testkit"
 )
 
@@ -108,7 +109,9 @@ func TestOneMachineAtATimeIsConnectedOnATerminal(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r := &Run{facts: *newWorld().facts, progress: func(string) {}}
 			r.facts.Terminal = terminal
-			r.dial = func(ctx context.Context, _, _ string) (connection, error) { return nil, sleep(ctx, time.Second) }
+			r.dial = func(ctx context.Context, _, _ string) (connection, error) {
+				return nil, nodeapi.Sleep(ctx, time.Second)
+			}
 			began := time.Now()
 			if err := r.connect(t.Context()); err != nil || time.Since(began) != want {
 				t.Errorf("with Terminal %t, three connections took %v, with error %v; want %v", terminal, time.Since(began), err, want)

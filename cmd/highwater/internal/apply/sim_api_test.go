@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/nodeapi"
 	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 	"github.com/highwater/highwater/cmd/highwater/internal/survey"
@@ -26,6 +27,9 @@ var (
 // reach returns the machine whose node responds at a URL.
 func (r *simRun) reach(url string, keys []string) (*simMachine, error) {
 	host, _, _ := net.SplitHostPort(strings.TrimPrefix(url, "https://"))
+	if r.kube != nil { // the relay has the pod's own key
+		host, keys = url, []string{""}
+	}
 	m := r.machineAt(host)
 	switch {
 	case m == nil || m.off || r.apiDown[m]:
@@ -38,9 +42,11 @@ func (r *simRun) reach(url string, keys []string) (*simMachine, error) {
 	return m, nil
 }
 
-// A simRun is a nodeAPI.
+func newestKey(access setup.Access) []string { return access.APIKeys[:min(1, len(access.APIKeys))] }
 
-func (r *simRun) ask(ctx context.Context, access setup.Access, urls []string) (views []survey.View, _ error) {
+// A simRun is a nodeapi.API.
+
+func (r *simRun) Ask(ctx context.Context, access setup.Access, urls []string) (views []survey.View, _ error) {
 	var waited time.Duration
 	err := r.step(ctx, 20*time.Millisecond, func() {
 		for _, url := range urls {
@@ -57,13 +63,13 @@ func (r *simRun) ask(ctx context.Context, access setup.Access, urls []string) (v
 	if err != nil {
 		return nil, err
 	}
-	return views, sleep(ctx, waited)
+	return views, nodeapi.Sleep(ctx, waited)
 }
 
 // serving returns the view of the first endpoint that knows a leader.
 func (r *simRun) serving(access setup.Access, urls []string) (wire.Cluster, bool) {
 	for _, url := range urls {
-		if m, err := r.reach(url, access.APIKeys[:1]); err == nil {
+		if m, err := r.reach(url, newestKey(access)); err == nil {
 			if view := r.viewOf(m); view.Leader != "" {
 				return view, true
 			}
@@ -72,7 +78,7 @@ func (r *simRun) serving(access setup.Access, urls []string) (wire.Cluster, bool
 	return wire.Cluster{}, false
 }
 
-func (r *simRun) health(ctx context.Context, access setup.Access, urls []string) (found survey.Health, err error) {
+func (r *simRun) Health(ctx context.Context, access setup.Access, urls []string) (found survey.Health, err error) {
 	for began, current := time.Now(), false; !current && err == nil; {
 		err = r.step(ctx, time.Second, func() {
 			view, ok := r.serving(access, urls)
@@ -82,7 +88,7 @@ func (r *simRun) health(ctx context.Context, access setup.Access, urls []string)
 			}
 			found, current = survey.Judge(view, time.Since(began))
 			for _, n := range view.Nodes {
-				if _, err := r.reach("https://"+n.HTTPAddr, access.APIKeys[:1]); err != nil && n.Healthy && n.Role != wire.RoleNonvoter {
+				if _, err := r.reach("https://"+n.HTTPAddr, newestKey(access)); err != nil && n.Healthy && n.Role != wire.RoleNonvoter {
 					found.State, found.Causes = survey.Degraded, append(found.Causes, n.ID+": its API cannot be used")
 				}
 			}
@@ -91,7 +97,7 @@ func (r *simRun) health(ctx context.Context, access setup.Access, urls []string)
 	return found, err
 }
 
-func (r *simRun) remove(ctx context.Context, access setup.Access, urls []string, id string) (failure error) {
+func (r *simRun) Remove(ctx context.Context, access setup.Access, urls []string, id string) (failure error) {
 	err := r.step(ctx, 50*time.Millisecond, func() {
 		m, before := r.member(id), r.members
 		if _, ok := r.serving(access, urls); !ok || m == nil {
@@ -112,8 +118,8 @@ func (r *simRun) remove(ctx context.Context, access setup.Access, urls []string,
 	return errors.Join(err, failure)
 }
 
-// responding takes a machine whose API is down for the run to be behind a firewall that admits only ssh, through a jump host.
-func (r *simRun) responding(ctx context.Context, _ setup.Access, addresses []string) (open []string, isNode bool) {
+// Responding takes a machine whose API is down for the run to be behind a firewall that admits only ssh, through a jump host.
+func (r *simRun) Responding(ctx context.Context, _ setup.Access, addresses []string) (open []string, isNode bool) {
 	host, _, _ := net.SplitHostPort(addresses[0])
 	_ = r.step(ctx, survey.Timeout+time.Duration(host[len(host)-1])*time.Microsecond, func() { // the caller checks ctx
 		switch m := r.machineAt(host); {
@@ -134,13 +140,13 @@ func (d *simData) backup() []byte {
 	return fmt.Appendf(nil, simBackup, d.cluster.id+" ", d.index, d.cluster.level, d.lastToken, d.lastValue, d.hasSequence)
 }
 
-func parseSimBackup(content []byte) (b backup, state simState, _ error) {
-	_, err := fmt.Sscanf(string(content), simBackup, &b.clusterID, &b.index, &b.level, &b.lastToken, &state.lastValue, &state.hasSequence)
-	state.index, state.lastToken, b.takenAt = b.index, b.lastToken, time.Now()
+func parseSimBackup(content []byte) (b nodeapi.Backup, state simState, _ error) {
+	_, err := fmt.Sscanf(string(content), simBackup, &b.ClusterID, &b.Index, &b.Level, &b.LastToken, &state.lastValue, &state.hasSequence)
+	state.index, state.lastToken, b.TakenAt = b.Index, b.LastToken, time.Now()
 	return b, state, err
 }
 
-func (r *simRun) inspectBackup(content []byte) (backup, error) {
+func (r *simRun) InspectBackup(content []byte) (nodeapi.Backup, error) {
 	b, _, err := parseSimBackup(content)
 	return b, err
 }
@@ -160,7 +166,7 @@ func (r *simRun) atNode(ctx context.Context, keys, urls []string, do func(*simMa
 	return errors.Join(err, failure)
 }
 
-func (r *simRun) backUp(ctx context.Context, access setup.Access, url string, to io.Writer) error {
+func (r *simRun) BackUp(ctx context.Context, access setup.Access, url string, to io.Writer) error {
 	return r.atNode(ctx, access.APIKeys, []string{url}, func(m *simMachine) error {
 		if m.givesNoBackup {
 			return errSimTimeout
@@ -172,7 +178,7 @@ func (r *simRun) backUp(ctx context.Context, access setup.Access, url string, to
 
 // whilePaused is a step in a cluster that has a leader, and does not grant.
 func (r *simRun) whilePaused(ctx context.Context, access setup.Access, urls []string, do func(*simCluster)) error {
-	return r.atNode(ctx, access.APIKeys[:1], urls, func(m *simMachine) error {
+	return r.atNode(ctx, newestKey(access), urls, func(m *simMachine) error {
 		if c := m.process.data.cluster; c.leader != nil && !c.grants() {
 			do(c)
 			return nil
@@ -181,7 +187,7 @@ func (r *simRun) whilePaused(ctx context.Context, access setup.Access, urls []st
 	})
 }
 
-func (r *simRun) readPausedCluster(ctx context.Context, access setup.Access, urls []string) (facts recovery.Facts, _ error) {
+func (r *simRun) ReadPausedCluster(ctx context.Context, access setup.Access, urls []string) (facts recovery.Facts, _ error) {
 	err := r.whilePaused(ctx, access, urls, func(c *simCluster) {
 		facts.Recovery = lease.Recovery{LastToken: c.lastToken, AutoFloor: autoFloor(), MaxFloor: lease.MaxToken}
 		facts.Pause = r.pauseOf(c)
@@ -192,7 +198,7 @@ func (r *simRun) readPausedCluster(ctx context.Context, access setup.Access, url
 	return facts, err
 }
 
-func (r *simRun) finish(ctx context.Context, access setup.Access, urls []string, plan *recovery.Plan) error {
+func (r *simRun) Finish(ctx context.Context, access setup.Access, urls []string, plan *recovery.Plan) error {
 	return r.whilePaused(ctx, access, urls, func(c *simCluster) {
 		r.changed("finishes the recovery")
 		c.lastToken, c.frozen, c.finished = plan.Floor, true, true
@@ -210,16 +216,16 @@ func (s *sim) pauseOf(c *simCluster) (p lease.Pause) {
 	return p
 }
 
-func (r *simRun) listen(ctx context.Context, access setup.Access, urls []string, _ func(string)) error {
-	if err := sleep(ctx, listenTime); err != nil {
+func (r *simRun) Listen(ctx context.Context, access setup.Access, urls []string, _ func(string)) error {
+	if err := nodeapi.Sleep(ctx, listenTime); err != nil {
 		return err
 	}
-	return r.atNode(ctx, access.APIKeys[:1], urls, func(m *simMachine) error { return r.pauseOf(m.process.data.cluster).Check() })
+	return r.atNode(ctx, newestKey(access), urls, func(m *simMachine) error { return r.pauseOf(m.process.data.cluster).Check() })
 }
 
-func (r *simRun) resume(ctx context.Context, access setup.Access, urls []string) error {
+func (r *simRun) Resume(ctx context.Context, access setup.Access, urls []string) error {
 	for i := range urls {
-		err := r.atNode(ctx, access.APIKeys[:1], urls[i:], func(m *simMachine) error {
+		err := r.atNode(ctx, newestKey(access), urls[i:], func(m *simMachine) error {
 			m.process.paused, m.process.data.paused = false, false
 			r.changed("resumes " + m.id)
 			return nil

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/kubectl"
+	"github.com/highwater/highwater/cmd/highwater/internal/kubernetes"
 	"github.com/highwater/highwater/internal/testkit"
 )
 
@@ -82,14 +83,14 @@ func (s *sim) liveOnKubernetes(seed uint64) {
 // podRun is one run of highwater recover-kubernetes.
 type podRun struct {
 	*simNamespace
-	flags    KubernetesRequest
+	flags    kubernetes.Request
 	declines bool // the plan
 }
 
 func (s *sim) newPodRun(request Request) *podRun {
 	r := &podRun{simNamespace: &simNamespace{simRun: s.newRun(request)}}
-	r.flags = KubernetesRequest{
-		Name: "hw", Namespace: "locks", Recovery: request.Recovery, Wait: 40 * time.Second, RescueDir: filepath.Join(s.dir, rescuedDir),
+	r.flags = kubernetes.Request{
+		Name: "hw", Namespace: "locks", Recovery: &request.Recovery.Request, Wait: 40 * time.Second, RescueDir: filepath.Join(s.dir, rescuedDir),
 	}
 	r.namespace = r.simNamespace
 	return r
@@ -102,15 +103,15 @@ func (r *podRun) recover() (o outcome) {
 	defer r.kill()
 	var said []string
 	r.now(func() { r.note("run %d: recover-kubernetes %s", r.number, flagsOf(r.request)) })
-	run, err := prepareKubernetes(r.ctx, r.flags, r.simNamespace, r.simNamespace, func() {}, func(text string) { said = append(said, text) })
+	run, err := kubernetes.PrepareWith(r.ctx, r.flags, r.simNamespace, r.simNamespace, func() {}, func(text string) { said = append(said, text) })
 	if o.refused = err != nil; err == nil {
-		o.plan, o.warnings = run.Plan, strings.Join(run.Warnings, "\n")
+		o.plan, o.warnings = run.Lines, strings.Join(run.Warnings, "\n")
 		_ = r.step(r.ctx, 2*time.Second, r.confirming)
 		if r.declines {
 			r.kill()
 		}
 		if err = r.ctx.Err(); err == nil {
-			err = run.Execute(r.ctx)
+			_, err = run.Execute(r.ctx)
 		}
 		run.Close()
 	}
@@ -119,7 +120,7 @@ func (r *podRun) recover() (o outcome) {
 	}
 	r.now(func() {
 		if run != nil {
-			r.noteOutput(run.Result, said)
+			r.noteOutput(run, said)
 		}
 		r.note("run %d ends: %v", r.number, err)
 		for _, step := range o.plan {
@@ -163,7 +164,7 @@ func (r *simRun) causePodFault(m *simMachine) {
 	fault := func(text string) { r.note("FAULT: %s: %s", m.id, text) }
 	r.lastFault = time.Now()
 	kind := r.random.IntN(12)
-	// If only some pods lose their memory, the others keep a leader, and the remedy is to replace volumes.
+	// if only some pods lose their memory, the others keep a leader, and the remedy is to replace volumes.
 	if (kind == 0 || kind == 9) && m.disk == nil && r.leader != nil && r.machines[0].disk != nil && r.recovered == nil {
 		return
 	}

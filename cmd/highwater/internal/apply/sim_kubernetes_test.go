@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/kubectl"
+	"github.com/highwater/highwater/cmd/highwater/internal/kubernetes"
+	"github.com/highwater/highwater/cmd/highwater/internal/nodeapi"
 	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 	"github.com/highwater/highwater/cmd/highwater/internal/survey"
@@ -185,7 +187,7 @@ func (s *sim) wasJustSynced() bool {
 	return s.kube != nil && time.Since(s.kube.syncedAt) < 30*time.Second
 }
 
-// simNamespace is a run's kubectl. It is also its nodeAPI, which it reaches through kubectl exec.
+// simNamespace is a run's kubectl. It is also its nodeapi.API, which it reaches through kubectl exec.
 type simNamespace struct {
 	*simRun
 	// losesResponse means that the next request has its effect, and fails.
@@ -340,8 +342,8 @@ func (n *simNamespace) DeletePods(ctx context.Context, names ...string) error {
 	})
 }
 
-func (n *simNamespace) ask(ctx context.Context, access setup.Access, urls []string) ([]survey.View, error) {
-	views, err := n.simRun.ask(ctx, access, urls)
+func (n *simNamespace) Ask(ctx context.Context, access setup.Access, urls []string) ([]survey.View, error) {
+	views, err := n.simRun.Ask(ctx, access, urls)
 	n.now(func() {
 		for i := range views {
 			if n.kube.forbidsExec {
@@ -354,7 +356,7 @@ func (n *simNamespace) ask(ctx context.Context, access setup.Access, urls []stri
 
 // Exec takes long enough for a pod to start meanwhile.
 func (n *simNamespace) Exec(ctx context.Context, name string, _ time.Duration, input []byte, args ...string) (output []byte, _ error) {
-	if err := sleep(ctx, time.Second); err != nil {
+	if err := nodeapi.Sleep(ctx, time.Second); err != nil {
 		return nil, err
 	}
 	err := n.send(ctx, func(set *simSet) (err error) {
@@ -394,7 +396,7 @@ func (n *simNamespace) execute(pod *simPod, claim *simClaim, input []byte, args 
 	action := "recover"
 	switch {
 	case has("inspect"):
-		report := VolumeReport{HasData: m.disk != nil, DataDir: "/data", Replaces: pod.replaces, Level: m.installed.level, Now: time.Now().Add(m.clockError)}
+		report := kubernetes.VolumeReport{HasData: m.disk != nil, DataDir: "/data", Replaces: pod.replaces, Level: m.installed.level, Now: time.Now().Add(m.clockError)}
 		if has("--stopped") && report.HasData {
 			var err error
 			if report.Data, err = readReport(disk.data(call{args: []string{"read"}})); err != nil {

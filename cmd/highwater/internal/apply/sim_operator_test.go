@@ -122,7 +122,7 @@ func (r *simRun) apply() (o outcome) {
 }
 
 // noteOutput adds to the events what the operator has read.
-func (r *simRun) noteOutput(result Result, progress []string) {
+func (r *simRun) noteOutput(result any, progress []string) {
 	text, err := json.Marshal(result)
 	testkit.Must(r.t, err)
 	r.note("run %d has printed %s and %q", r.number, text, progress)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/nodeapi"
 	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 	"github.com/highwater/highwater/internal/testkit"
@@ -146,7 +147,7 @@ func (s *sim) saveBackup(m *simMachine) string {
 }
 
 // rescued returns the backups that runs have saved in the directory.
-func (s *sim) rescued() (backups []backup) {
+func (s *sim) rescued() (backups []nodeapi.Backup) {
 	for path, content := range s.readDirectory() {
 		if b, _, err := parseSimBackup([]byte(content)); err == nil && strings.Contains(path, rescuedDir) {
 			backups = append(backups, b)
@@ -287,14 +288,14 @@ func (r *simRun) checkRecovery(m *simMachine, data *simData) {
 	r.recovered = m
 }
 
-func (r *simRun) checkRestore(b backup) {
+func (r *simRun) checkRestore(b nodeapi.Backup) {
 	if r.request.Recovery.FromBackup == "" {
-		r.checkNothingNewerWasRescued(b.clusterID, b.index)
+		r.checkNothingNewerWasRescued(b.ClusterID, b.Index)
 	}
 }
 
 func (r *simRun) checkNothingNewerWasRescued(clusterID string, index uint64) {
-	if slices.ContainsFunc(r.rescued(), func(b backup) bool { return b.clusterID == clusterID && b.index > index }) {
+	if slices.ContainsFunc(r.rescued(), func(b nodeapi.Backup) bool { return b.ClusterID == clusterID && b.Index > index }) {
 		r.violate("recovery rule 4: a node's memory had entries after %d", index)
 	}
 }

@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/certs"
+	"github.com/highwater/highwater/cmd/highwater/internal/nodeapi"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+	"github.com/highwater/highwater/cmd/highwater/internal/versioned"
 )
 
 // justBefore is how recent a change must be for the nodes not to have told a run of it. It covers one survey that waits
@@ -27,7 +29,7 @@ func (r *simRun) checkStop(stopped *simMachine, restarts bool) {
 	}
 	c := stopped.process.data.cluster
 	m := c.member(stopped.id)
-	if stopped.disk == nil && !slices.ContainsFunc(r.rescued(), func(b backup) bool { return b.clusterID == c.id }) {
+	if stopped.disk == nil && !slices.ContainsFunc(r.rescued(), func(b nodeapi.Backup) bool { return b.ClusterID == c.id }) {
 		r.violate("%s was stopped, although only its memory had its data", stopped.id)
 	}
 	if !m.serves() || c.leader == nil || !c.hasQuorum(func(m *simMember) bool { return m.disk != nil || !m.isUp() }) {
@@ -140,7 +142,7 @@ func (r *simRun) checkCarriedOut(o outcome, keys []string) {
 }
 
 func (r *simRun) checkNode(m *simMachine, files setup.Files, o outcome, keys []string) {
-	record, _ := decodeRecord[machineRecord](m.files[machineRecordFile])
+	record, _ := versioned.Decode[machineRecord](m.files[machineRecordFile])
 	switch member := r.member(m.id); {
 	case member == nil || !member.isUp() || !member.voter || m.process.paused:
 		r.violate("rule 7: %s does not vote, or is paused", m.id)

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/nodeapi"
 	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 )
@@ -95,7 +96,7 @@ func (c *simConnection) run(ctx context.Context, request call) (output string, f
 		err = c.step(ctx, c.m.latency+takes, func() { broken, silent = c.broken, c.silent })
 	}
 	if silent {
-		err = sleep(ctx, cmp.Or(request.timeout, callTimeout))
+		err = nodeapi.Sleep(ctx, cmp.Or(request.timeout, callTimeout))
 	}
 	if err != nil || broken {
 		c.lost = cmp.Or(err, errors.New("ssh failed"))
@@ -301,7 +302,7 @@ func (c *simConnection) data(request call) (string, error) {
 		return "", &scriptError{1, `{"detail":"cannot recover this node"}`}
 	case action != "read" && m.diskFull:
 		return "", errSimDiskFull
-	case action != "read" && m.clockError.Abs() > maxClockSkew && !slices.Contains(request.args, fmt.Sprint("--token-floor=", c.request.Recovery.TokenFloor)):
+	case action != "read" && m.clockError.Abs() > time.Minute && !slices.Contains(request.args, fmt.Sprint("--token-floor=", c.request.Recovery.TokenFloor)):
 		return "", &scriptError{1, `{"detail":"--token-floor: auto requires a correct clock"}`}
 	case action != "read" && m.failedMount != "":
 		c.violate("recovery rule 4: %s gets data beneath %s", m.id, m.failedMount)
@@ -312,7 +313,7 @@ func (c *simConnection) data(request call) (string, error) {
 		c.checkRecovery(m, nil)
 		c.checkRestore(b)
 		c.found(state, m.installed.level, m)
-		result.FoundCluster = b.clusterID
+		result.FoundCluster = b.ClusterID
 	} else {
 		result = recovery.Report{
 			FoundCluster: old.cluster.id, Term: old.term, Index: old.index, WrittenAt: old.writtenAt, LastToken: old.lastToken, Paused: old.paused,

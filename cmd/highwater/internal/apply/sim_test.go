@@ -2,7 +2,7 @@ package apply
 
 // The files sim_*_test.go run the real planner and executor, with a real directory, against a model of the machines and
 // the cluster, in simulated time. A seed picks the cluster, the requests and the faults. sim_rules_test.go has the rules.
-// sim_kubernetes*_test.go put pods and claims in place of the machines.
+// sim_kubernetes*_test.go put pods and claims in place of the machines, for package kubernetes.
 
 import (
 	"context"
@@ -17,6 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/nodeapi"
 	"github.com/highwater/highwater/internal/testkit"
 )
 
@@ -140,7 +141,7 @@ func (s *sim) now(do func()) {
 
 // step is a message between a run and the world. It takes some time, after which a fault can strike.
 func (r *simRun) step(ctx context.Context, takes time.Duration, do func()) error {
-	if err := sleep(ctx, takes+time.Duration(r.number)*time.Nanosecond); err != nil {
+	if err := nodeapi.Sleep(ctx, takes+time.Duration(r.number)*time.Nanosecond); err != nil {
 		return err
 	}
 	r.now(func() {

@@ -1,4 +1,4 @@
-package apply
+package kubernetes
 
 import (
 	"context"
@@ -6,22 +6,23 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/kubectl"
+	"github.com/highwater/highwater/cmd/highwater/internal/lostquorum"
 )
 
 // A local volume ties its pod to one machine. The command may read neither volumes nor Nodes, so it can only advise, from
 // where its workers have run.
 
 // isUnscheduled reports whether a node has a volume, and a pod for which the scheduler has found no machine.
-func (k *Kubernetes) isUnscheduled(m *machine) bool {
-	return k.hasPod(m) && k.found.Pods[m.id].Machine == "" && k.found.Claims[kubectl.ClaimOf(m.id)].Volume != ""
+func (k *Recovery) isUnscheduled(n *lostquorum.Node) bool {
+	return k.hasPod(n) && k.found.Pods[n.ID].Machine == "" && k.found.Claims[kubectl.ClaimOf(n.ID)].Volume != ""
 }
 
 // adviceOnLostVolume names the other volumes that may be lost too, each of which would cost another run and its wait.
-func (k *Kubernetes) adviceOnLostVolume(lost string) string {
+func (k *Recovery) adviceOnLostVolume(lost string) string {
 	advice := "If that volume is lost for good, delete its claim and its pod"
 	var others []string
-	for _, m := range k.facts.where(k.isUnscheduled) {
-		if claim := kubectl.ClaimOf(m.id); claim != lost && k.mountedOn[claim] == "" {
+	for _, n := range k.facts.Where(k.isUnscheduled) {
+		if claim := kubectl.ClaimOf(n.ID); claim != lost && k.mountedOn[claim] == "" {
 			others = append(others, claim)
 		}
 	}
@@ -33,22 +34,22 @@ func (k *Kubernetes) adviceOnLostVolume(lost string) string {
 
 // explainWait replaces the error of a wait for the pods, if two volumes are on one machine. That can happen if a worker
 // binds a claim while the pods are stopped. It never advises deleting a claim that has the new cluster's data.
-func (k *Kubernetes) explainWait(ctx context.Context, err error) error {
+func (k *Recovery) explainWait(ctx context.Context, err error) error {
 	f := &k.facts
 	if k.list(ctx) != nil {
 		return err
 	}
-	for _, waiting := range f.where(k.isUnscheduled) {
-		machine := k.mountedOn[kubectl.ClaimOf(waiting.id)]
-		for _, placed := range f.machines {
-			if machine == "" || k.found.Pods[placed.id].Machine != machine {
+	for _, waiting := range f.Where(k.isUnscheduled) {
+		machine := k.mountedOn[kubectl.ClaimOf(waiting.ID)]
+		for _, placed := range f.Nodes {
+			if machine == "" || k.found.Pods[placed.ID].Machine != machine {
 				continue
 			}
-			for _, id := range []string{waiting.id, placed.id} {
-				if !f.machine(id).hasData && !k.cluster.isMember(id) {
+			for _, id := range []string{waiting.ID, placed.ID} {
+				if !f.Node(id).HasData && !k.cluster.IsMember(id) {
 					return fmt.Errorf("%s has no machine, and its volume was last mounted on %s, which runs %s. If the volumes are local, "+
 						"give %s a new one, which deletes any data that was set aside there, and run the same command again: "+
-						"kubectl delete --namespace %s pvc/%s pod/%[4]s", waiting.id, machine, placed.id, id, k.request.Namespace, kubectl.ClaimOf(id))
+						"kubectl delete --namespace %s pvc/%s pod/%[4]s", waiting.ID, machine, placed.ID, id, k.request.Namespace, kubectl.ClaimOf(id))
 				}
 			}
 		}

@@ -1,4 +1,4 @@
-package apply
+package kubernetes
 
 import (
 	"cmp"
@@ -6,41 +6,36 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"net/url"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cmd/highwater/internal/kubectl"
+	"github.com/highwater/highwater/cmd/highwater/internal/nodeapi"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 )
 
 var errPodDoesNotRun = errors.New("its pod does not run")
 
-// podAPI is the nodeAPI of pods. It reaches each through a relay, which the last survey has opened.
+// podAPI takes the names of pods for URLs. It reaches each pod through a relay, which the last survey has opened.
 type podAPI struct {
-	httpAPI
+	nodeapi.HTTP
 	kubectl kubectl.Client
 	relays  sync.Map // of *http.ClientConn, by pod
 }
 
 func newPodAPI(c kubectl.Client) *podAPI {
 	a := &podAPI{kubectl: c}
-	a.config = func(urls []string) client.Config {
+	a.Config = func(pods []string) client.Config {
 		config := client.Config{APIKey: "relayed", HTTP: &http.Client{Transport: a}} // so that no key of this machine is read
-		for _, u := range urls {
-			config.Endpoints = append(config.Endpoints, "http://localhost/"+podOf(u)) // a name that is never looked up
+		for _, pod := range pods {
+			config.Endpoints = append(config.Endpoints, "http://localhost/"+pod) // a name that is never looked up
 		}
 		return config
 	}
 	return a
-}
-
-func podOf(nodeURL string) string {
-	u, _ := url.Parse(nodeURL) // it is made of a pod's name
-	return u.Hostname()
 }
 
 func (a *podAPI) relay(pod string) *http.ClientConn {
@@ -62,22 +57,22 @@ func (a *podAPI) RoundTrip(request *http.Request) (*http.Response, error) {
 	return relay.RoundTrip(request)
 }
 
-// ask first opens the missing relays, which takes longer than a survey waits.
-func (a *podAPI) ask(ctx context.Context, access setup.Access, urls []string) ([]survey.View, error) {
+// Ask first opens the missing relays, which takes longer than a survey waits.
+func (a *podAPI) Ask(ctx context.Context, access setup.Access, pods []string) ([]survey.View, error) {
 	list := sync.OnceValues(func() (kubectl.Objects, error) { return a.kubectl.List(ctx) })
-	failures := make([]error, len(urls))
+	failures := make([]error, len(pods))
 	var opening sync.WaitGroup
-	for i, u := range urls {
-		if pod := podOf(u); a.relay(pod) == nil {
+	for i, pod := range pods {
+		if a.relay(pod) == nil {
 			opening.Go(func() {
 				if failures[i] = a.open(ctx, pod, list); failures[i] != nil {
-					_ = sleep(ctx, time.Second) // so that a wait does not run kubectl without pause
+					_ = nodeapi.Sleep(ctx, time.Second) // so that a wait does not run kubectl without pause
 				}
 			})
 		}
 	}
 	opening.Wait()
-	c, nodes, err := a.newClient(access, urls)
+	c, nodes, err := a.NewClient(access, pods)
 	if err != nil {
 		return nil, err
 	}
@@ -85,9 +80,9 @@ func (a *podAPI) ask(ctx context.Context, access setup.Access, urls []string) ([
 	views := nodes.AskAll(ctx)
 	for i := range views {
 		// The relay may lead to a machine that has died, while the pod has been replaced.
-		if relay := a.relay(podOf(urls[i])); relay != nil && views[i].Err != nil {
+		if relay := a.relay(pods[i]); relay != nil && views[i].Err != nil {
 			relay.Close()
-			a.relays.Delete(podOf(urls[i]))
+			a.relays.Delete(pods[i])
 		}
 		views[i].Err = cmp.Or(failures[i], views[i].Err)
 	}

@@ -1,4 +1,4 @@
-package apply
+package kubernetes
 
 import (
 	"cmp"
@@ -13,8 +13,9 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/kubectl"
+	"github.com/highwater/highwater/cmd/highwater/internal/lostquorum"
+	"github.com/highwater/highwater/cmd/highwater/internal/nodeapi"
 	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
-	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 	"github.com/highwater/highwater/fsm"
 )
 
@@ -41,12 +42,12 @@ type VolumeReport struct {
 
 type podReport struct {
 	VolumeReport
-	running bool   // it comes from the node's own pod
-	cluster string // to which that had belonged just before
-	skew    time.Duration
+	running   bool   // it comes from the node's own pod
+	cluster   string // to which that had belonged just before
+	clockSkew time.Duration
 }
 
-func (k *Kubernetes) list(ctx context.Context) error {
+func (k *Recovery) list(ctx context.Context) error {
 	found, err := k.api.List(ctx)
 	if err == nil {
 		k.found = found
@@ -55,7 +56,7 @@ func (k *Kubernetes) list(ctx context.Context) error {
 }
 
 // listNodes includes those whose claims a scale-down has retained.
-func (k *Kubernetes) listNodes(ctx context.Context) error {
+func (k *Recovery) listNodes(ctx context.Context) error {
 	if err := k.list(ctx); err != nil {
 		return err
 	}
@@ -70,15 +71,14 @@ func (k *Kubernetes) listNodes(ctx context.Context) error {
 	}
 	for _, i := range slices.Sorted(maps.Keys(ordinals)) {
 		id := fmt.Sprint(k.request.Name, "-", i)
-		// Without settings, it would count as a new machine.
-		k.facts.machines = append(k.facts.machines, &machine{id: id, haveSettings: map[string]string{"HIGHWATER_NODE_ID": id}})
-		k.cluster.nodes = append(k.cluster.nodes, setup.Written{ID: id, Host: id})
+		k.facts.Nodes = append(k.facts.Nodes, &lostquorum.Node{ID: id})
+		k.cluster.Nodes = append(k.cluster.Nodes, nodeapi.Endpoint{ID: id, URL: id})
 	}
 	return nil
 }
 
 // ordinalOf reports whether a claim is a node's.
-func (k *Kubernetes) ordinalOf(claim string) (int, bool) {
+func (k *Recovery) ordinalOf(claim string) (int, bool) {
 	suffix, found := strings.CutPrefix(claim, kubectl.ClaimOf(k.request.Name+"-"))
 	i, err := strconv.ParseUint(suffix, 10, 16)
 	return int(i), found && err == nil && suffix == strconv.FormatUint(i, 10)
@@ -91,16 +91,16 @@ func IsLocalBackup(name string) bool {
 }
 
 // readSource copies a backup from its claim to this machine, because that volume may be in another zone than the nodes'.
-func (k *Kubernetes) readSource(ctx context.Context) (err error) {
+func (k *Recovery) readSource(ctx context.Context) (err error) {
 	f := &k.facts
-	name := f.Recovery.FromBackup
+	name := f.FromBackup
 	claim, file, _ := strings.Cut(name, "/")
 	_, exists := k.found.Claims[claim]
 	_, isNodes := k.ordinalOf(claim)
 	switch {
 	case name == "":
 	case IsLocalBackup(name):
-		f.backup, err = k.readBackup(name)
+		f.Backup, err = lostquorum.ReadBackup(k.cluster.API, name)
 	case isNodes:
 		err = fmt.Errorf("the files of %s would be set aside with the backup among them: copy it to another claim", claim)
 	case !exists:
@@ -109,7 +109,7 @@ func (k *Kubernetes) readSource(ctx context.Context) (err error) {
 		var content []byte
 		k.progress("reading " + name)
 		if content, err = k.readFromClaim(ctx, claim, file); err == nil {
-			f.backup, err = k.verifyBackup(name, content)
+			f.Backup, err = lostquorum.VerifyBackup(k.cluster.API, name, content)
 		}
 	}
 	if err != nil {
@@ -119,37 +119,38 @@ func (k *Kubernetes) readSource(ctx context.Context) (err error) {
 }
 
 // observeSettled is the first survey. A leader counts only if it lasts.
-func (k *Kubernetes) observeSettled(ctx context.Context) error {
-	if err := k.observeAll(ctx); err != nil || k.facts.workingNode() == "" {
+func (k *Recovery) observeSettled(ctx context.Context) error {
+	if err := k.Observe(ctx); err != nil || k.facts.WorkingNode() == "" {
 		return err
 	}
-	return k.awaitLossOfLeader(ctx)
+	return lostquorum.AwaitLossOfLeader(ctx, k, k.cluster)
 }
 
-// observeAll fails if a pod runs and does not respond, because its memory may be the only copy of the data. It first
+// Observe fails if a pod runs and does not respond, because its memory may be the only copy of the data. It first
 // waits, because Kubernetes takes seconds to report that a container has started or exited.
-func (k *Kubernetes) observeAll(ctx context.Context) error {
+func (k *Recovery) Observe(ctx context.Context) error {
 	f, c := &k.facts, k.cluster
 	exited := map[string]bool{} // a container that starts after that has nothing in memory alone
 	for end, told := time.Now().Add(min(podSettleTime, f.Wait)), false; ; told = true {
-		if err := cmp.Or(k.list(ctx), c.survey(ctx)); err != nil {
+		if err := cmp.Or(k.list(ctx), c.Survey(ctx)); err != nil {
 			return err
 		}
-		f.cluster = c.clusterState
+		f.Cluster = c.State
 		var silent []error
 		var unsettled []string
-		for _, m := range f.machines {
-			pod, failure := k.found.Pods[m.id], c.errors[m.id]
-			exited[m.id] = exited[m.id] || pod.HasRun && !pod.Runs
-			m.running = nil
-			if failure == nil {
-				m.running = map[string]string{}
-			} else if isPermanent(failure) && pod.Runs {
-				return k.silenceError(m.id, failure)
-			} else if pod.Runs && !exited[m.id] {
-				silent, unsettled = append(silent, k.silenceError(m.id, errors.New(c.failures[m.id]))), append(unsettled, m.id)
+		for _, n := range f.Nodes {
+			pod, failure := k.found.Pods[n.ID], c.Errors[n.ID]
+			exited[n.ID] = exited[n.ID] || pod.HasRun && !pod.Runs
+			n.Runs = failure == nil
+			if n.Runs {
+				continue
+			}
+			if isPermanent(failure) && pod.Runs {
+				return k.silenceError(n.ID, failure)
+			} else if pod.Runs && !exited[n.ID] {
+				silent, unsettled = append(silent, k.silenceError(n.ID, errors.New(c.Failures[n.ID]))), append(unsettled, n.ID)
 			} else if pod.Machine != "" && !pod.HasRun {
-				unsettled = append(unsettled, m.id)
+				unsettled = append(unsettled, n.ID)
 			}
 		}
 		if late := time.Now().After(end); late && silent != nil {
@@ -160,7 +161,7 @@ func (k *Kubernetes) observeAll(ctx context.Context) error {
 		if !told {
 			k.progress("waiting for " + strings.Join(unsettled, ", ") + " to respond")
 		}
-		if err := sleep(ctx, time.Second); err != nil {
+		if err := nodeapi.Sleep(ctx, time.Second); err != nil {
 			return err
 		}
 	}
@@ -171,39 +172,39 @@ func isPermanent(err error) bool {
 }
 
 // silenceError advises deleting no claim, because nothing is known about the pod's data.
-func (k *Kubernetes) silenceError(pod string, err error) error {
+func (k *Recovery) silenceError(pod string, err error) error {
 	remedy := "Correct that. If its machine is lost, make sure that it stays off, and delete the Node " + k.found.Pods[pod].Machine
 	switch {
 	case errors.Is(err, kubectl.ErrForbidden): // the API server names the missing permission
 		return fmt.Errorf("%s cannot be asked: %w", pod, err)
 	case errors.Is(err, kubectl.ErrOldImage):
-		remedy = "See Recover pods with an older image in " + kubernetesManual
+		remedy = "See Recover pods with an older image in " + manual
 	}
 	return fmt.Errorf("%s runs, and may have the only copy of the data in its memory, but cannot be asked: %w. %s", pod, err, remedy)
 }
 
-// inspectData ends with a survey that agrees with the reports about which nodes run.
-func (k *Kubernetes) inspectData(ctx context.Context) error {
+// InspectData ends with a survey that agrees with the reports about which nodes run.
+func (k *Recovery) InspectData(ctx context.Context) error {
 	f := &k.facts
 	k.reports = map[string]podReport{}
 	var failure error
 	for attempt := 0; ; attempt++ {
-		if err := k.observeAll(ctx); err != nil {
+		if err := k.Observe(ctx); err != nil {
 			return err
 		}
-		outdated := f.where(func(m *machine) bool {
-			report, found := k.reports[m.id]
-			return !found || report.running != (m.running != nil) || report.cluster != f.cluster.views[m.id].ClusterID
+		outdated := f.Where(func(n *lostquorum.Node) bool {
+			report, found := k.reports[n.ID]
+			return !found || report.running != n.Runs || report.cluster != f.Cluster.Views[n.ID].ClusterID
 		})
 		if len(outdated) == 0 {
 			break
 		}
 		if attempt == inspectAttempts {
-			return cmp.Or(failure, fmt.Errorf("%s keeps starting and exiting: read its log, and run the same command again", outdated[0].id))
+			return cmp.Or(failure, fmt.Errorf("%s keeps starting and exiting: read its log, and run the same command again", outdated[0].ID))
 		}
 		failure = nil
-		for _, m := range outdated {
-			if err := k.inspectNode(ctx, m); isPermanent(err) || errors.Is(err, errWorkerDidNotStart) {
+		for _, n := range outdated {
+			if err := k.inspectNode(ctx, n); isPermanent(err) || errors.Is(err, errWorkerDidNotStart) {
 				return err
 			} else if err != nil {
 				failure = err
@@ -214,43 +215,43 @@ func (k *Kubernetes) inspectData(ctx context.Context) error {
 	for _, report := range k.reports {
 		level = max(level, report.Level)
 	}
-	for _, m := range f.machines {
-		report := k.reports[m.id]
-		m.hasData, m.skew, m.unitDataDir = report.HasData, report.skew, report.DataDir
-		m.check.level = cmp.Or(level, fsm.NewestLevel) // without any volume, the restore itself is the first check
-		m.data = nodeData{Report: report.Data, problem: report.Problem}
-		if f.cluster.views[m.id].ClusterID != "" {
-			m.data = f.dataOfRunning(m)
+	for _, n := range f.Nodes {
+		report := k.reports[n.ID]
+		n.HasData, n.Skew, n.DataDir = report.HasData, report.clockSkew, report.DataDir
+		n.Level = cmp.Or(level, fsm.NewestLevel) // without any volume, the restore itself is the first check
+		n.Data = lostquorum.Data{Report: report.Data, Problem: report.Problem}
+		if f.Cluster.Views[n.ID].ClusterID != "" {
+			n.Data = lostquorum.DataOfRunning(f.Cluster, n.ID, n.HasData)
 		} else if report.running && report.HasData {
-			m.data.problem = "its node runs, but belongs to no cluster"
+			n.Data.Problem = "its node runs, but belongs to no cluster"
 		}
 	}
 	return nil
 }
 
-func (k *Kubernetes) inspectNode(ctx context.Context, m *machine) (err error) {
-	delete(k.reports, m.id)
-	report := podReport{running: m.running != nil, cluster: k.facts.cluster.views[m.id].ClusterID}
+func (k *Recovery) inspectNode(ctx context.Context, n *lostquorum.Node) (err error) {
+	delete(k.reports, n.ID)
+	report := podReport{running: n.Runs, cluster: k.facts.Cluster.Views[n.ID].ClusterID}
 	var output []byte
-	switch claim := k.found.Claims[kubectl.ClaimOf(m.id)]; {
+	switch claim := k.found.Claims[kubectl.ClaimOf(n.ID)]; {
 	case report.running:
-		if output, err = k.api.Exec(ctx, m.id, execTimeout, nil, "recover-volumes", "inspect"); err != nil {
-			return k.silenceError(m.id, err)
+		if output, err = k.api.Exec(ctx, n.ID, execTimeout, nil, "recover-volumes", "inspect"); err != nil {
+			return k.silenceError(n.ID, err)
 		}
 	case claim.Volume == "" || claim.Deleted: // no new pod can mount the latter, so it must count as having data
 		report.HasData = claim.Volume != ""
-		k.reports[m.id] = report
+		k.reports[n.ID] = report
 		return nil
 	default:
-		k.progress("reading the volume of " + m.id)
-		if output, err = k.inWorker(ctx, kubectl.ClaimOf(m.id), nil, "recover-volumes", "inspect", "--stopped", "--node-id="+m.id); err != nil {
-			return fmt.Errorf("the volume of %s cannot be read: %w", m.id, err)
+		k.progress("reading the volume of " + n.ID)
+		if output, err = k.inWorker(ctx, kubectl.ClaimOf(n.ID), nil, "recover-volumes", "inspect", "--stopped", "--node-id="+n.ID); err != nil {
+			return fmt.Errorf("the volume of %s cannot be read: %w", n.ID, err)
 		}
 	}
 	if err := json.Unmarshal(output, &report.VolumeReport); err != nil {
-		return fmt.Errorf("the report of %s is incomplete: %w", m.id, err)
+		return fmt.Errorf("the report of %s is incomplete: %w", n.ID, err)
 	}
-	report.skew = time.Until(report.Now)
-	k.reports[m.id] = report
+	report.clockSkew = time.Until(report.Now)
+	k.reports[n.ID] = report
 	return nil
 }

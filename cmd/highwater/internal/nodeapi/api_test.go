@@ -1,4 +1,4 @@
-package apply
+package nodeapi
 
 import (
 	"net"
@@ -21,7 +21,7 @@ func TestMachineRespondsIfAnyPortAcceptsAConnection(t *testing.T) {
 	testkit.Must(t, err)
 	closed, open := testkit.FreeAddr(t), listener.Addr().String()
 	for want, addresses := range map[string][]string{"": {closed, closed}, open: {closed, closed, open}} {
-		if got, isNode := (httpAPI{}).responding(t.Context(), u.Access, addresses); strings.Join(got, " ") != want || isNode {
+		if got, isNode := (HTTP{}).Responding(t.Context(), u.Access, addresses); strings.Join(got, " ") != want || isNode {
 			t.Errorf("responding(%v) = %q, want %q", addresses, got, want)
 		}
 	}

@@ -9,30 +9,45 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/lostquorum"
+	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+	"github.com/highwater/highwater/cmd/highwater/internal/versioned"
 )
 
 // machineSite is the site of highwater apply --recover.
 type machineSite struct{ *Run }
 
-func (r machineSite) takeOver(ctx context.Context) error { return r.updateDirectory(ctx) }
+// recover carries out a recovery's plan.
+func (r *Run) recover(ctx context.Context) error {
+	run := lostquorum.Run{ID: r.revision, Site: machineSite{r}, Cluster: r.cluster, Plan: r.plan.recovery, Progress: r.progress}
+	err := run.Execute(ctx)
+	r.Recovery, r.Frozen = run.Continuation, run.Frozen
+	return err
+}
 
-// storeLineage writes to the directory, and then to each machine.
-func (r machineSite) storeLineage(ctx context.Context) error {
+func (r machineSite) Facts() *lostquorum.Facts { return r.facts.forRecovery() }
+
+func (r machineSite) CheckLocks(ctx context.Context) error { return r.checkLocks(ctx) }
+
+func (r machineSite) TakeOver(ctx context.Context) error { return r.updateDirectory(ctx) }
+
+// StoreLineage writes to the directory, and then to each machine.
+func (r machineSite) StoreLineage(ctx context.Context) error {
 	if err := r.dir.saveLineage(); err != nil {
 		return err
 	}
 	return r.onAll(r.locked, func(m *machine, c connection) error {
-		if _, err := c.run(ctx, call{script: "lineage", input: encodeRecord(*r.facts.lineage)}); err != nil {
+		if _, err := c.run(ctx, call{script: "lineage", input: versioned.Encode(*r.facts.lineage)}); err != nil {
 			return fmt.Errorf("the record on %s was not updated: %w", m.id, err)
 		}
 		return nil
 	})
 }
 
-// stop disables the nodes too, so that no reboot starts one with its old data. It then updates the machines.
-func (r machineSite) stop(ctx context.Context) error {
-	stopping := slices.Concat(r.plan.recovery.cleared, usable(r.facts.leaving))
+// Stop disables the nodes too, so that no reboot starts one with its old data. It then updates the machines.
+func (r machineSite) Stop(ctx context.Context) error {
+	stopping := slices.Concat(r.facts.named(r.plan.recovery.Cleared), usable(r.facts.leaving))
 	err := r.onAll(stopping, func(m *machine, _ connection) error {
 		if !m.installed && m.isStopped() {
 			return nil
@@ -63,11 +78,23 @@ func (r machineSite) stop(ctx context.Context) error {
 	return nil
 }
 
-func (r machineSite) setAside(ctx context.Context, machines []*machine) error {
+func (r machineSite) Rewrite(ctx context.Context, id string, backup []byte, flags ...string) (recovery.Report, error) {
+	m, action := r.facts.machine(id), "recover"
+	if backup != nil {
+		action = "restore"
+	}
+	done, err := r.runRecover(ctx, m, action, backup, flags...)
+	if err == nil {
+		m.hasData, m.data = true, lostquorum.DataOfRewritten(done)
+	}
+	return done, err
+}
+
+func (r machineSite) SetAside(ctx context.Context, ids []string) error {
 	if err := r.checkLocks(ctx); err != nil {
 		return err
 	}
-	return r.onAll(machines, func(m *machine, c connection) error {
+	return r.onAll(r.facts.named(ids), func(m *machine, c connection) error {
 		output, err := c.run(ctx, call{script: "data", args: []string{"set-aside", m.realDataDir()}})
 		if err != nil {
 			return fmt.Errorf("the data of %s was not set aside: %w", m.id, err)
@@ -75,7 +102,7 @@ func (r machineSite) setAside(ctx context.Context, machines []*machine) error {
 		if m.hasData {
 			r.progress(fmt.Sprintf("moved the data of %s to %s", m.id, oneLine(output)))
 		}
-		m.hasData, m.data = false, nodeData{}
+		m.hasData, m.data = false, lostquorum.Data{}
 		return nil
 	})
 }
@@ -96,8 +123,8 @@ func (r machineSite) setPause(ctx context.Context, lines []byte) error {
 	})
 }
 
-// startNewCluster starts the nodes that have its data, or its founders.
-func (r machineSite) startNewCluster(ctx context.Context) error {
+// StartNewCluster starts the nodes that have its data, or its founders.
+func (r machineSite) StartNewCluster(ctx context.Context) error {
 	f := &r.facts
 	founds := f.lineage.Recovery.NewCluster == ""
 	// Only now, because a machine may have been replaced since an interrupted run.
@@ -109,29 +136,29 @@ func (r machineSite) startNewCluster(ctx context.Context) error {
 			return err
 		}
 	}
-	err := r.start(ctx, slices.DeleteFunc(slices.Clone(r.locked), func(m *machine) bool { return !m.isStopped() || !founds && !f.hasNewData(m) }))
-	if err != nil {
+	staysAsItIs := func(m *machine) bool { return !m.isStopped() || !founds && !r.Facts().HasNewData(m.node()) }
+	if err := r.start(ctx, slices.DeleteFunc(slices.Clone(r.locked), staysAsItIs)); err != nil {
 		return err
 	}
-	if err := r.awaitNewCluster(ctx); err != nil || !founds {
+	if err := r.Facts().AwaitNewCluster(ctx, r.cluster); err != nil || !founds {
 		return err
 	}
-	f.lineage.addCluster(r.cluster.current.ClusterID)
-	return r.saveRecovery(ctx, func(record *recoveryRecord) { record.NewCluster = r.cluster.current.ClusterID })
+	f.lineage.AddCluster(r.cluster.Current.ClusterID)
+	return lostquorum.Save(ctx, r, func(record *lostquorum.Record) { record.NewCluster = r.cluster.Current.ClusterID })
 }
 
-// startOthers is an ordinary run, which may start the nodes that are not members yet.
-func (r machineSite) startOthers(ctx context.Context) error {
+// StartOthers is an ordinary run, which may start the nodes that are not members yet.
+func (r machineSite) StartOthers(ctx context.Context) error {
 	f := &r.facts
 	// An interrupted run may have just started one.
-	joins := func(m *machine) bool { return m.running != nil && !r.cluster.votes(m.id) }
-	if _, err := r.cluster.await(ctx, min(settleTime, f.Wait), func() bool { return !slices.ContainsFunc(r.locked, joins) }); err != nil {
+	joins := func(m *machine) bool { return m.running != nil && !r.cluster.Votes(m.id) }
+	if _, err := r.cluster.Await(ctx, min(lostquorum.SettleTime, f.Wait), func() bool { return !slices.ContainsFunc(r.locked, joins) }); err != nil {
 		return err
 	}
 	if err := r.inspectAgain(ctx); err != nil {
 		return err
 	}
-	f.Start = slices.Concat(f.Start, idsOf(machinesOf(r.plan.with(actStart))), idsOf(f.where(func(m *machine) bool { return !f.cluster.isMember(m.id) })))
+	f.Start = slices.Concat(f.Start, idsOf(machinesOf(r.plan.with(actStart))), idsOf(f.where(func(m *machine) bool { return !f.cluster.IsMember(m.id) })))
 	rest := decideRoutine(f)
 	if rest.refusals != nil {
 		return errors.New(strings.Join(rest.refusals, "; "))
@@ -144,17 +171,17 @@ func (r machineSite) startOthers(ctx context.Context) error {
 	if err := r.dir.saveRecord(); err != nil {
 		return err
 	}
-	if err := r.takeSteps(ctx); err != nil || f.lineage.Recovery.Finished || rest.undone != nil || len(usable(r.locked)) < len(r.locked) {
+	if err := r.takeSteps(ctx); err != nil || !f.lineage.Recovery.IsPending() || rest.undone != nil || len(usable(r.locked)) < len(r.locked) {
 		return err
 	}
-	return r.saveRecovery(ctx, func(record *recoveryRecord) { record.Finished = true })
+	return lostquorum.Save(ctx, r, func(record *lostquorum.Record) { record.Phase = lostquorum.Finished })
 }
 
-// prepareResume changes the settings, so that no restart pauses a node again.
-func (r machineSite) prepareResume(ctx context.Context) error {
-	if !r.cluster.grants() {
+// PrepareResume changes the settings, so that no restart pauses a node again.
+func (r machineSite) PrepareResume(ctx context.Context) error {
+	if !r.cluster.Grants() {
 		if reasons := r.probeGivenUp(ctx, false); len(reasons) > 0 { // the user may have taken long to confirm
-			return staysPaused(errors.New(strings.Join(reasons, "; ")))
+			return lostquorum.StaysPaused(errors.New(strings.Join(reasons, "; ")))
 		}
 	}
 	return r.setPause(ctx, nil)

@@ -1,4 +1,4 @@
-package apply
+package kubernetes
 
 import (
 	"cmp"
@@ -10,19 +10,21 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/kubectl"
+	"github.com/highwater/highwater/cmd/highwater/internal/lostquorum"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+	"github.com/highwater/highwater/cmd/highwater/internal/versioned"
 	"github.com/highwater/highwater/lease"
 )
 
 const (
-	// recordAnnotation holds a kubernetesRecord.
+	// recordAnnotation holds the record of the latest recovery, as JSON.
 	recordAnnotation = "highwater/recovery"
 	// scriptStarts holds the starts of sequences that the recovery script of v0.17.0 has stored, as JSON in base64.
 	scriptStarts = "highwater/starts"
 )
 
-// kubernetesRecord is on the StatefulSet, so that one update changes it together with the number of replicas.
-type kubernetesRecord struct {
+// record is on the StatefulSet, so that one update changes it together with the number of replicas.
+type record struct {
 	Version int `json:"version"`
 	// Run is the latest to have begun. A lock could outlive its run, so the latest takes over, and the others fail.
 	Run string `json:"run"`
@@ -31,41 +33,37 @@ type kubernetesRecord struct {
 	// RescueDir has the backups that the latest recovery has taken of the pods' memory.
 	RescueDir string `json:"rescue_dir,omitempty"`
 	// BackupCluster is that of the backup which the latest recovery restores.
-	BackupCluster string  `json:"backup_cluster,omitempty"`
-	Lineage       lineage `json:"lineage"`
+	BackupCluster string             `json:"backup_cluster,omitempty"`
+	Lineage       lostquorum.Lineage `json:"lineage"`
 }
 
-func (r kubernetesRecord) isHarmless() bool {
-	return r.Lineage.Recovery.isHarmless()
-}
-
-func readKubernetesRecord(annotations map[string]string) (kubernetesRecord, error) {
-	record := &kubernetesRecord{Version: recordVersion, Lineage: lineage{Version: recordVersion}}
+func readRecord(annotations map[string]string) (record, error) {
+	stored := &record{Version: versioned.Version, Lineage: lostquorum.Lineage{Version: versioned.Version}}
 	var err error
 	if text := annotations[recordAnnotation]; text != "" {
-		if record, err = decodeRecord[kubernetesRecord]([]byte(text)); err != nil {
-			return kubernetesRecord{}, fmt.Errorf("the annotation %s %w", recordAnnotation, err)
+		if stored, err = versioned.Decode[record]([]byte(text)); err != nil {
+			return record{}, fmt.Errorf("the annotation %s %w", recordAnnotation, err)
 		}
 	}
 	starts := map[string]lease.Token{}
 	if text := annotations[scriptStarts]; text != "" {
 		decoded, err := base64.StdEncoding.DecodeString(text)
 		if err = cmp.Or(err, json.Unmarshal(decoded, &starts)); err != nil {
-			return kubernetesRecord{}, fmt.Errorf("the annotation %s is corrupt: %w", scriptStarts, err)
+			return record{}, fmt.Errorf("the annotation %s is corrupt: %w", scriptStarts, err)
 		}
 	}
-	for name, start := range record.Lineage.Starts {
+	for name, start := range stored.Lineage.Starts {
 		starts[name] = max(starts[name], start)
 	}
-	record.Lineage.Starts = starts
-	return *record, nil
+	stored.Lineage.Starts = starts
+	return *stored, nil
 }
 
-func (k *Kubernetes) readStatefulSet(ctx context.Context) (err error) {
+func (k *Recovery) readStatefulSet(ctx context.Context) (err error) {
 	if k.set, err = k.api.StatefulSet(ctx); err != nil {
 		return err
 	}
-	if k.record, err = readKubernetesRecord(k.set.Annotations); err != nil {
+	if k.record, err = readRecord(k.set.Annotations); err != nil {
 		return err
 	}
 	k.replicas = cmp.Or(k.set.Replicas, k.record.Replicas)
@@ -76,17 +74,17 @@ func (k *Kubernetes) readStatefulSet(ctx context.Context) (err error) {
 		return errors.New("stopping the pods would delete their volumes: set the StatefulSet's persistentVolumeClaimRetentionPolicy.whenScaled to Retain")
 	case k.set.HidesReplaced:
 		return fmt.Errorf("the pods must take %s from the ConfigMap %s-replaces: see Name the old cluster in %s",
-			setup.ReplacesSetting, k.request.Name, kubernetesManual)
+			setup.ReplacesSetting, k.request.Name, manual)
 	}
 	named, err := k.api.Replaced(ctx)
-	k.facts.namedClusters = slices.Concat(named, k.set.OwnReplaced)
+	k.facts.NamedClusters = slices.Concat(named, k.set.OwnReplaced)
 	return err
 }
 
-// takeOver deletes the workers of other runs, which ends their commands.
-func (k *Kubernetes) takeOver(ctx context.Context) error {
-	k.record.Run = k.revision
-	if err := k.storeLineage(ctx); err != nil {
+// TakeOver deletes the workers of other runs, which ends their commands.
+func (k *Recovery) TakeOver(ctx context.Context) error {
+	k.record.Run = k.runID
+	if err := k.StoreLineage(ctx); err != nil {
 		return err
 	}
 	if err := k.list(ctx); err != nil {
@@ -95,7 +93,8 @@ func (k *Kubernetes) takeOver(ctx context.Context) error {
 	return k.deletePods(ctx, k.otherWorkers())
 }
 
-func (k *Kubernetes) checkLocks(ctx context.Context) error {
+// CheckLocks fails if someone else has changed the spec or the record.
+func (k *Recovery) CheckLocks(ctx context.Context) error {
 	now, err := k.api.StatefulSet(ctx)
 	if err != nil {
 		return err
@@ -108,17 +107,18 @@ func (k *Kubernetes) checkLocks(ctx context.Context) error {
 	return nil
 }
 
-func (k *Kubernetes) storeLineage(ctx context.Context) error {
-	if b := k.facts.sourceBackup(); k.record.Lineage.Recovery.Backup == "" {
+// StoreLineage writes the annotation.
+func (k *Recovery) StoreLineage(ctx context.Context) error {
+	if b := k.facts.SourceBackup(); k.record.Lineage.Recovery.Backup == "" {
 		k.record.BackupCluster = ""
-	} else if b != nil && sha256Of(b.content) == k.record.Lineage.Recovery.Backup {
-		k.record.BackupCluster = b.clusterID
+	} else if b != nil && b.Checksum() == k.record.Lineage.Recovery.Backup {
+		k.record.BackupCluster = b.ClusterID
 	}
 	return k.update(ctx, kubectl.Change{Replicas: k.set.Replicas})
 }
 
 // update adds the record to a change, and makes that only if nobody else has changed the record or the spec.
-func (k *Kubernetes) update(ctx context.Context, change kubectl.Change) error {
+func (k *Recovery) update(ctx context.Context, change kubectl.Change) error {
 	k.record.Replicas = 0
 	if change.Replicas == 0 {
 		k.record.Replicas = k.replicas
@@ -126,10 +126,10 @@ func (k *Kubernetes) update(ctx context.Context, change kubectl.Change) error {
 	if !k.hasRescued() {
 		k.record.RescueDir = ""
 	}
-	change.Annotations = map[string]string{recordAnnotation: string(encodeRecord(k.record))}
+	change.Annotations = map[string]string{recordAnnotation: string(versioned.Encode(k.record))}
 	const attempts = 10 // a change of the status is a conflict too
 	for attempt := 1; ; attempt++ {
-		if err := k.checkLocks(ctx); err != nil {
+		if err := k.CheckLocks(ctx); err != nil {
 			return err
 		}
 		now, err := k.api.Update(ctx, k.set, change)
@@ -143,16 +143,16 @@ func (k *Kubernetes) update(ctx context.Context, change kubectl.Change) error {
 }
 
 // replacedClusters returns the IDs that the new cluster's nodes must have in their settings.
-func (k *Kubernetes) replacedClusters() []string {
+func (k *Recovery) replacedClusters() []string {
 	h := k.record.Lineage
-	ids := slices.Concat(h.Clusters, k.facts.namedClusters, []string{k.record.BackupCluster})
+	ids := slices.Concat(h.Clusters, k.facts.NamedClusters, []string{k.record.BackupCluster})
 	ids = slices.DeleteFunc(ids, func(id string) bool { return id == "" || id == h.Recovery.NewCluster })
 	slices.Sort(ids)
 	return slices.Compact(ids)
 }
 
 // markReplaced also keeps each pod with old data from starting, so it must wait until the old cluster is given up.
-func (k *Kubernetes) markReplaced(ctx context.Context) error {
+func (k *Recovery) markReplaced(ctx context.Context) error {
 	ids := k.replacedClusters()
 	if len(ids) == 0 {
 		return nil

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/lostquorum"
+	"github.com/highwater/highwater/cmd/highwater/internal/nodeapi"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 )
 
@@ -19,19 +21,6 @@ const probeTimeout = 10 * time.Second
 
 // changedHostKey matches OpenSSH's refusal of a machine that is not the one it knows.
 var changedHostKey = regexp.MustCompile(`(?i)host key for \S+ has changed|REMOTE HOST IDENTIFICATION HAS CHANGED`)
-
-// givenUp is the address of a machine that must not run its node again.
-type givenUp struct {
-	Node string `json:"node"`
-	// API and Cluster are each a host:port.
-	API     string `json:"api"`
-	Cluster string `json:"cluster"`
-}
-
-func (g givenUp) host() string {
-	host, _, _ := net.SplitHostPort(g.Cluster)
-	return host
-}
 
 // listGivenUp notes the machines that are said to be lost, and those that nodes move away from. From then on, no survey
 // waits for a lost machine.
@@ -46,7 +35,7 @@ func (r *Run) listGivenUp() {
 		if slices.Contains(f.leaving, m) {
 			settings = settingsOf(r.dir.nodes[m.id])
 		}
-		f.lost = append(f.lost, givenUp{
+		f.lost = append(f.lost, lostquorum.GivenUp{
 			Node:    m.id,
 			API:     cmp.Or(settings["HIGHWATER_HTTP_ADVERTISE"], net.JoinHostPort(m.host, "8400")),
 			Cluster: cmp.Or(settings["HIGHWATER_CLUSTER_ADVERTISE"], net.JoinHostPort(m.host, "8401")),
@@ -54,15 +43,15 @@ func (r *Run) listGivenUp() {
 	}
 	for _, entry := range r.dir.update.Dropped {
 		id, address, _ := strings.Cut(entry, "=")
-		old := givenUp{id, cmp.Or(settingsOf(r.dir.nodes[id])["HIGHWATER_HTTP_ADVERTISE"], address), address}
+		old := lostquorum.GivenUp{Node: id, API: cmp.Or(settingsOf(r.dir.nodes[id])["HIGHWATER_HTTP_ADVERTISE"], address), Cluster: address}
 		if !slices.Contains(f.lineage.Abandoned, old) {
 			f.lineage.Abandoned = append(f.lineage.Abandoned, old)
 		}
 	}
-	f.lineage.Abandoned = slices.DeleteFunc(f.lineage.Abandoned, func(old givenUp) bool {
-		return slices.ContainsFunc(r.allMachines(), func(m *machine) bool { return m.host == old.host() })
+	f.lineage.Abandoned = slices.DeleteFunc(f.lineage.Abandoned, func(old lostquorum.GivenUp) bool {
+		return slices.ContainsFunc(r.allMachines(), func(m *machine) bool { return m.host == old.Host() })
 	})
-	r.cluster.nodes = slices.DeleteFunc(slices.Clone(r.cluster.nodes), func(n setup.Written) bool { return slices.Contains(f.Recovery.Lost, n.ID) })
+	r.cluster.Nodes = slices.DeleteFunc(slices.Clone(r.cluster.Nodes), func(n nodeapi.Endpoint) bool { return slices.Contains(f.Recovery.Lost, n.ID) })
 }
 
 // probeGivenUp returns why some of those machines may not be lost. With justDialed, it does not log in to the lost
@@ -85,11 +74,11 @@ func (r *Run) probeGivenUp(ctx context.Context, justDialed bool) []string {
 
 // probe returns "" if nothing at an address can be the node. Its ports may only be closed to the operator, so it tries
 // ssh too.
-func (r *Run) probe(ctx context.Context, g givenUp, logIn func() (_ *machine, failure string)) string {
+func (r *Run) probe(ctx context.Context, g lostquorum.GivenUp, logIn func() (_ *machine, failure string)) string {
 	const problem = "%s is not lost, because %s: shut that machine down for good"
 	const orStranger = ". If it is somebody else's, add --stranger %[1]s"
-	sshd := net.JoinHostPort(g.host(), "22")
-	open, isNode := r.cluster.api.responding(ctx, r.cluster.access, []string{g.API, g.Cluster, sshd})
+	sshd := net.JoinHostPort(g.Host(), "22")
+	open, isNode := r.cluster.API.Responding(ctx, r.cluster.Access, []string{g.API, g.Cluster, sshd})
 	if isNode {
 		return fmt.Sprintf(problem, g.Node, g.API+" responds")
 	}
@@ -101,7 +90,7 @@ func (r *Run) probe(ctx context.Context, g givenUp, logIn func() (_ *machine, fa
 		return ""
 	case found == nil:
 	case found.haveSettings["HIGHWATER_NODE_ID"] == g.Node && (found.hasData || found.holdsLog):
-		return fmt.Sprintf(problem+orStranger, g.Node, "ssh finds its data at "+g.host())
+		return fmt.Sprintf(problem+orStranger, g.Node, "ssh finds its data at "+g.Host())
 	default:
 		open = slices.DeleteFunc(open, func(address string) bool { return address == sshd })
 	}
@@ -113,15 +102,15 @@ func (r *Run) probe(ctx context.Context, g givenUp, logIn func() (_ *machine, fa
 
 // logIn inspects the machine at an address. It returns nil if ssh fails, or leads to a machine of the run, as it does if
 // its command names the node instead of the host.
-func (r *Run) logIn(ctx context.Context, g givenUp) (_ *machine, failure string) {
+func (r *Run) logIn(ctx context.Context, g lostquorum.GivenUp) (_ *machine, failure string) {
 	dialing, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	c, err := r.dial(dialing, g.Node, g.host())
+	c, err := r.dial(dialing, g.Node, g.Host())
 	if err != nil {
 		return nil, err.Error()
 	}
 	defer c.close()
-	found := newMachine(g.Node, g.host(), nil, setup.Files{settingsFile: nil})
+	found := newMachine(g.Node, g.Host(), nil, setup.Files{settingsFile: nil})
 	if err := inspect(ctx, c, found); err != nil {
 		return nil, err.Error()
 	}

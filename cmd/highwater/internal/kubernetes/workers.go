@@ -1,4 +1,4 @@
-package apply
+package kubernetes
 
 import (
 	"cmp"
@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/kubectl"
+	"github.com/highwater/highwater/cmd/highwater/internal/lostquorum"
+	"github.com/highwater/highwater/cmd/highwater/internal/nodeapi"
 )
 
 // workerTimeout bounds one command in a worker, which may have to replay or transfer a large state.
@@ -27,26 +29,26 @@ func workerNames(workers []kubectl.Worker) (names []string) {
 }
 
 // otherWorkers returns those of other runs.
-func (k *Kubernetes) otherWorkers() []string {
+func (k *Recovery) otherWorkers() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(k.found.Pods)), func(name string) bool {
 		return !k.found.Pods[name].Worker || slices.Contains(workerNames(k.workers), name)
 	})
 }
 
 // inWorker runs highwater in a pod that has only this claim.
-func (k *Kubernetes) inWorker(ctx context.Context, claim string, input []byte, args ...string) ([]byte, error) {
+func (k *Recovery) inWorker(ctx context.Context, claim string, input []byte, args ...string) ([]byte, error) {
 	pod, err := k.worker(ctx, claim)
 	if err != nil {
 		return nil, err
 	}
 	// A run that takes over from now on finds this worker, and deletes it.
-	if err := k.checkLocks(ctx); err != nil {
+	if err := k.CheckLocks(ctx); err != nil {
 		return nil, err
 	}
 	return k.api.Exec(ctx, pod, workerTimeout, input, args...)
 }
 
-func (k *Kubernetes) readFromClaim(ctx context.Context, claim, file string) ([]byte, error) {
+func (k *Recovery) readFromClaim(ctx context.Context, claim, file string) ([]byte, error) {
 	pod, err := k.worker(ctx, claim)
 	if err != nil {
 		return nil, err
@@ -56,14 +58,14 @@ func (k *Kubernetes) readFromClaim(ctx context.Context, claim, file string) ([]b
 
 // worker returns a running pod that mounts the claim. A quota may have room for only one pod besides the nodes', so it
 // first deletes other workers.
-func (k *Kubernetes) worker(ctx context.Context, claim string) (string, error) {
+func (k *Recovery) worker(ctx context.Context, claim string) (string, error) {
 	if err := k.list(ctx); err != nil {
 		return "", err
 	}
 	if i := slices.IndexFunc(k.workers, func(w kubectl.Worker) bool { return w.Claim == claim && k.found.Pods[w.Name].Runs }); i >= 0 {
 		return k.workers[i].Name, nil
 	}
-	room := k.replicas + 1 - len(k.facts.where(k.hasPod)) - len(k.otherWorkers())
+	room := k.replicas + 1 - len(k.facts.Where(k.hasPod)) - len(k.otherWorkers())
 	if err := k.deleteWorkers(ctx, max(0, len(k.workers)+1-max(room, 1))); err != nil {
 		return "", err
 	}
@@ -74,7 +76,7 @@ func (k *Kubernetes) worker(ctx context.Context, claim string) (string, error) {
 	}
 	k.created++
 	_, isNodes := k.ordinalOf(claim)
-	w := kubectl.Worker{Name: fmt.Sprintf("%s-recover-%s%d", k.request.Name, k.revision[:6], k.created), Claim: claim, Backups: !isNodes}
+	w := kubectl.Worker{Name: fmt.Sprintf("%s-recover-%s%d", k.request.Name, k.runID[:6], k.created), Claim: claim, Backups: !isNodes}
 	for _, pod := range k.found.Pods {
 		if slices.Contains(pod.Claims, claim) && !pod.Ended { // no other machine can attach the volume
 			w.Machine = cmp.Or(pod.Machine, w.Machine)
@@ -90,7 +92,7 @@ func (k *Kubernetes) worker(ctx context.Context, claim string) (string, error) {
 	return w.Name, k.awaitWorker(ctx, w)
 }
 
-func (k *Kubernetes) awaitWorker(ctx context.Context, w kubectl.Worker) error {
+func (k *Recovery) awaitWorker(ctx context.Context, w kubectl.Worker) error {
 	_, err := k.awaitObjects(ctx, func() bool {
 		pod, exists := k.found.Pods[w.Name]
 		return !exists || pod.Runs || pod.Ended
@@ -103,7 +105,7 @@ func (k *Kubernetes) awaitWorker(ctx context.Context, w kubectl.Worker) error {
 		k.mountedOn[w.Claim] = pod.Machine
 		return nil
 	case !exists:
-		return cmp.Or(k.checkLocks(ctx), errors.New("someone has deleted the pod "+w.Name))
+		return cmp.Or(k.CheckLocks(ctx), errors.New("someone has deleted the pod "+w.Name))
 	case pod.HasRun:
 		return fmt.Errorf("%w with %s, but exited at once, as it does if %w", errWorkerDidNotStart, w.Claim, kubectl.ErrOldImage)
 	}
@@ -114,13 +116,13 @@ func (k *Kubernetes) awaitWorker(ctx context.Context, w kubectl.Worker) error {
 	return fmt.Errorf("%w with %s: %s. %s", errWorkerDidNotStart, w.Claim, strings.TrimSuffix(cmp.Or(pod.Problem, "it is pending"), "."), remedy)
 }
 
-func (k *Kubernetes) hasPod(m *machine) bool {
-	_, exists := k.found.Pods[m.id]
+func (k *Recovery) hasPod(n *lostquorum.Node) bool {
+	_, exists := k.found.Pods[n.ID]
 	return exists
 }
 
 // deleteWorkers deletes this many of the oldest.
-func (k *Kubernetes) deleteWorkers(ctx context.Context, count int) error {
+func (k *Recovery) deleteWorkers(ctx context.Context, count int) error {
 	err := k.deletePods(ctx, workerNames(k.workers[:count]))
 	if err == nil {
 		k.workers = k.workers[count:]
@@ -129,7 +131,7 @@ func (k *Kubernetes) deleteWorkers(ctx context.Context, count int) error {
 }
 
 // deletePods waits until they are gone, and with them their commands and mounts.
-func (k *Kubernetes) deletePods(ctx context.Context, names []string) error {
+func (k *Recovery) deletePods(ctx context.Context, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
@@ -139,7 +141,7 @@ func (k *Kubernetes) deletePods(ctx context.Context, names []string) error {
 	return k.awaitDeletion(ctx, names)
 }
 
-func (k *Kubernetes) awaitDeletion(ctx context.Context, pods []string) error {
+func (k *Recovery) awaitDeletion(ctx context.Context, pods []string) error {
 	remains := func(name string) bool {
 		_, exists := k.found.Pods[name]
 		return exists || k.found.Claims[kubectl.ClaimOf(name)].Deleted
@@ -150,7 +152,7 @@ func (k *Kubernetes) awaitDeletion(ctx context.Context, pods []string) error {
 		if !slices.ContainsFunc(pods, remains) {
 			return true
 		}
-		changed = k.checkLocks(ctx)
+		changed = k.CheckLocks(ctx)
 		return changed != nil
 	})
 	if err = cmp.Or(err, changed); gone || err != nil {
@@ -161,13 +163,13 @@ func (k *Kubernetes) awaitDeletion(ctx context.Context, pods []string) error {
 }
 
 // awaitObjects lists them until a condition holds, and reports whether it does. It outlasts a listing that fails.
-func (k *Kubernetes) awaitObjects(ctx context.Context, condition func() bool) (bool, error) {
+func (k *Recovery) awaitObjects(ctx context.Context, condition func() bool) (bool, error) {
 	for end := time.Now().Add(k.facts.Wait); ; {
 		err := k.list(ctx)
 		if holds := err == nil && condition(); holds || time.Now().After(end) {
 			return holds, err
 		}
-		if err := sleep(ctx, time.Second); err != nil {
+		if err := nodeapi.Sleep(ctx, time.Second); err != nil {
 			return false, err
 		}
 	}

@@ -1,0 +1,72 @@
+package lostquorum
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"regexp"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/nodeapi"
+	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
+)
+
+// SettleTime is enough for a cluster to notice a lost node, and to elect another leader.
+const SettleTime = 8 * time.Second
+
+// AwaitLossOfLeader gives nodes that have only just lost their quorum the time to notice. It then renews the facts.
+func AwaitLossOfLeader(ctx context.Context, site Site, c *nodeapi.Cluster) error {
+	f := *site.Facts()
+	works := func() bool {
+		f.Cluster = c.State
+		return f.WorkingNode() != ""
+	}
+	if limit := min(SettleTime, f.Wait); works() {
+		gone, err := c.Await(ctx, limit, func() bool { return !works() })
+		if gone {
+			_, err = c.Await(ctx, limit, works) // it may have been an election
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return site.Observe(ctx)
+}
+
+// AwaitNewCluster waits until the cluster that the recovery has made serves.
+func (f *Facts) AwaitNewCluster(ctx context.Context, c *nodeapi.Cluster) error {
+	serves, err := c.Await(ctx, f.Wait, func() bool { return c.Serves(c.Current.Leader) && f.Lineage.Made(c.Current.ClusterID) && !c.IsSplit() })
+	if !serves {
+		first := cmp.Or(f.Lineage.Recovery.Survivor, f.Nodes[0].ID) // without a survivor, no node is lost
+		return cmp.Or(err, errors.New("the new cluster does not serve: "+c.WhyNotServing(first)))
+	}
+	return nil
+}
+
+// DataOfRunning returns what a node has told the last survey, in which it must have belonged to a cluster.
+func DataOfRunning(c nodeapi.State, id string, hasData bool) Data {
+	view := c.Views[id]
+	return Data{
+		FoundCluster: view.ClusterID, Members: nodeapi.VotersOf(view), Term: view.Term, Index: view.CommitIndex, LastToken: view.LastToken,
+		Paused: slices.Contains(c.Paused(), id), InMemory: !hasData || slices.Contains(nodeapi.LostTheirFiles(view), id),
+	}
+}
+
+// DataOfRewritten returns what a node has after highwater recover has reported success.
+func DataOfRewritten(done recovery.Report) Data {
+	return Data{FoundCluster: done.NewCluster, Paused: true}
+}
+
+// problemDetail matches the message of a command that has failed with --json.
+var problemDetail = regexp.MustCompile(`"detail":("(?:[^"\\]|\\.)*")`)
+
+// DetailOf returns the message in the stderr of highwater recover --json, or else all of that.
+func DetailOf(stderr string) string {
+	if found := problemDetail.FindStringSubmatch(stderr); found != nil {
+		detail, _ := strconv.Unquote(found[1])
+		return cmp.Or(detail, stderr)
+	}
+	return stderr
+}

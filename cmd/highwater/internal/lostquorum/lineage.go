@@ -1,0 +1,65 @@
+package lostquorum
+
+import (
+	"context"
+	"net"
+	"slices"
+
+	"github.com/highwater/highwater/lease"
+)
+
+// Lineage is what a recovery must know about the past. The directory has it, and so has each machine that took part in
+// a recovery, in case the directory is not stored again. On Kubernetes, the StatefulSet has it. It holds no secret.
+type Lineage struct {
+	Version int `json:"version"`
+	// Serial rises with each change of Recovery, so the newest copy has the highest.
+	Serial int `json:"serial"`
+	// Clusters are the IDs that the cluster has had.
+	Clusters []string `json:"clusters"`
+	// Starts are those with which a recovery may last have resumed each sequence, so their values may have been issued.
+	Starts map[string]lease.Token `json:"starts,omitempty"`
+	// Abandoned are the addresses that nodes have left during an unfinished recovery, which the directory has forgotten.
+	Abandoned []GivenUp `json:"abandoned,omitempty"`
+	Recovery  Record    `json:"recovery,omitzero"`
+}
+
+// GivenUp is the address of a machine that must not run its node again.
+type GivenUp struct {
+	Node string `json:"node"`
+	// API and Cluster are each a host:port.
+	API     string `json:"api"`
+	Cluster string `json:"cluster"`
+}
+
+// Host omits the port.
+func (g GivenUp) Host() string {
+	host, _, _ := net.SplitHostPort(g.Cluster)
+	return host
+}
+
+// AddCluster ignores an empty or known ID.
+func (h *Lineage) AddCluster(id string) {
+	if id != "" && !slices.Contains(h.Clusters, id) {
+		h.Clusters = append(h.Clusters, id)
+	}
+}
+
+// Made reports whether the latest recovery has made a cluster.
+func (h *Lineage) Made(id string) bool {
+	r := h.Recovery
+	return id != "" && r.Phase >= Started && (id == r.NewCluster || r.NewCluster == "" && !slices.Contains(h.Clusters, id))
+}
+
+// Save changes the record of the latest recovery, and stores it.
+func Save(ctx context.Context, site Site, change func(*Record)) error {
+	if err := site.CheckLocks(ctx); err != nil {
+		return err
+	}
+	h := site.Facts().Lineage
+	change(&h.Recovery)
+	if !h.Recovery.IsPending() {
+		h.Abandoned = nil
+	}
+	h.Serial++
+	return site.StoreLineage(ctx)
+}

@@ -1,0 +1,130 @@
+// Package lostquorum makes a new cluster after a majority of the nodes' data is lost. It has the rules and the steps that
+// highwater apply --recover and highwater recover-kubernetes share. Packages apply and kubernetes each implement a [Site].
+//
+// A site gathers the [Facts]. [Facts.Plan], which does no I/O, turns them into refusals or a [Plan], and [Run.Execute]
+// carries that out. The disks cannot show whether a new cluster has granted something, so a run saves each [Phase] in
+// the [Lineage] before it takes the steps of that phase.
+package lostquorum
+
+import (
+	"context"
+	"crypto/tls"
+	"time"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/nodeapi"
+	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
+	"github.com/highwater/highwater/lease"
+)
+
+// Request is the flags that both commands have.
+type Request struct {
+	Survivor   string
+	FromBackup string // which the site reads into Facts.Backup
+
+	WithoutBackup, DiscardData bool
+
+	Force      bool        // for highwater recover
+	TokenFloor lease.Token // or 0
+	Starts     []recovery.Start
+	// Marks reads the guards. trust is how to verify the nodes, for a guard that is a proxy.
+	Marks func(ctx context.Context, trust func() (*tls.Config, error)) ([]recovery.GuardMark, error)
+
+	// Show presents how the new cluster will continue.
+	Show func(*recovery.Plan)
+	// Confirm reports whether the guards and sequences are complete, so that the cluster may resume.
+	Confirm func(context.Context) bool
+}
+
+// Site is where the nodes run. Its methods name nodes by their IDs, and the steps are in their order.
+type Site interface {
+	// Facts returns what the site has last observed, with the effects of its own steps since.
+	Facts() *Facts
+	// Observe renews the facts about what runs. InspectData also renews those about each node's data.
+	Observe(context.Context) error
+	InspectData(context.Context) error
+	// WhyNotReady returns why the site's nodes cannot all be stopped and cleared, according to the facts.
+	WhyNotReady() []string
+
+	// TakeOver is the first change. CheckLocks fails if another run may have made a change since.
+	TakeOver(context.Context) error
+	CheckLocks(context.Context) error
+	StoreLineage(context.Context) error
+
+	// Stop stops at least the nodes that the plan clears.
+	Stop(context.Context) error
+	// ReadData runs highwater recover --dry-run on a stopped node's data.
+	ReadData(_ context.Context, id string) (recovery.Report, error)
+	// Rewrite runs highwater recover on a stopped node's data, or restores the backup unless that is nil.
+	Rewrite(_ context.Context, id string, backup []byte, flags ...string) (recovery.Report, error)
+	SetAside(_ context.Context, ids []string) error
+	// StartNewCluster returns once the new cluster serves, paused, with the old clusters in its nodes' settings.
+	StartNewCluster(context.Context) error
+	PrepareResume(context.Context) error
+	// StartOthers saves the phase Finished, once every node serves.
+	StartOthers(context.Context) error
+}
+
+// Facts are everything on which a plan depends.
+type Facts struct {
+	*Request
+	Wait    time.Duration // for each step
+	Now     time.Time
+	Lineage *Lineage
+	Words   Words
+
+	Cluster nodeapi.State
+	Nodes   []*Node // of the new cluster
+	Leaving []*Node // which must not have a leader either
+	// Founders is nil if the site cannot pause empty nodes. Even a cluster without a backup is then written to one node.
+	Founders *Founders
+
+	GuardMarks []recovery.GuardMark
+	Backup     *Backup   // of Request.FromBackup
+	Rescued    []*Backup // that the unfinished recovery has saved
+	// RescueDir gets the backups of running nodes. If it is empty, no backup is taken.
+	RescueDir string
+	// NamedClusters are earlier IDs of the cluster that the user has named, in addition to those of the lineage.
+	NamedClusters []string
+}
+
+// Node is what a recovery knows about a node and its data directory.
+type Node struct {
+	ID string
+	// Unusable means that the site cannot reach the node. The fields below may then be unset.
+	Unusable bool
+	// Crashing means that the node does not run, although nobody has stopped it.
+	Runs, Crashing bool
+	// HoldsLog means that the process has a cluster's log open, even if the files have disappeared.
+	HoldsLog bool
+
+	HasData bool // in DataDir
+	Data    Data
+	DataDir string
+	Level   int           // the highest feature level that its binary supports
+	Skew    time.Duration // of its clock against the user's
+}
+
+// Data is what a node has of a cluster's state. FoundCluster is empty if it has no state, or if that cannot be read.
+type Data struct {
+	recovery.Report
+	Problem string // why the state cannot be read
+	// InMemory means that only the running process has the state.
+	InMemory bool
+}
+
+// Founders describes the empty nodes that would form a cluster without a backup.
+type Founders struct {
+	// CanForm means that the member lists stay as they are, and that no node is lost, or runs without a pause.
+	CanForm bool
+	// HaveTokenFloor means that their settings keep the tokens small.
+	HaveTokenFloor bool
+}
+
+// Words are the parts of the shared messages that name a site's own remedies.
+type Words struct {
+	NeedsNone    string // for a cluster that works
+	StopOther    string // for a split brain
+	NeedsLevel   string // for a backup of a later feature level
+	NameCluster  string // for a backup of an unknown cluster
+	GiveUpMemory string // for a node that has lost its files, and gives no backup
+}

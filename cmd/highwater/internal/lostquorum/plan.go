@@ -1,0 +1,40 @@
+package lostquorum
+
+import (
+	"errors"
+	"slices"
+	"strings"
+)
+
+// Plan is what a recovery does at every site.
+type Plan struct {
+	// Source is where a new cluster gets its state, or "" if the run continues with a cluster that has been started.
+	Source Source
+	// Cleared are the IDs of the nodes that are stopped, and lose their data unless they are the survivor.
+	Cleared []string
+}
+
+// Begins reports whether the run makes a new cluster.
+func (p *Plan) Begins() bool { return p.Source != "" }
+
+// Plan requires that the cluster is down, and that every node is usable or lost.
+func (f *Facts) Plan() (_ *Plan, refused []string) {
+	if f.Continues() {
+		return &Plan{Cleared: IDsOf(f.Where(f.hasOldData))}, slices.Concat(f.whyNotContinue(), f.WhyStartsRepeat())
+	}
+	refused = slices.Concat(f.whyNotFromSource(), f.whyNotBegin(), f.WhyStartsRepeat())
+	return &Plan{Source: f.Source(), Cleared: IDsOf(usable(f.Nodes))}, refused
+}
+
+// Warnings are those of the plan.
+func (f *Facts) Warnings() []string {
+	if f.Continues() && f.Lineage.Recovery.Phase == Finished {
+		return []string{"an earlier run has finished the recovery, and that cluster works, so nothing is recovered or restored again"}
+	}
+	return nil
+}
+
+// Refusal is the error of a run that has changed nothing.
+func Refusal(reasons []string) error {
+	return errors.New("refused, and nothing was changed:\n  " + strings.Join(reasons, "\n  "))
+}

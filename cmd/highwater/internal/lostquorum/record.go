@@ -1,0 +1,109 @@
+package lostquorum
+
+import (
+	"encoding/json/jsontext"
+	"encoding/json/v2"
+)
+
+// Phase is how far a recovery may have got. Each includes those before it.
+type Phase int
+
+const (
+	// None means that there has been no recovery.
+	None Phase = iota
+	// Stopping means that nodes may be stopped, but that their files are unchanged.
+	Stopping
+	// Rewriting means that data may have been recovered or set aside. Every step can still be repeated.
+	Rewriting
+	// Started means that the new cluster may have run, so its data must not be recovered or set aside again.
+	Started
+	// Confirmed means that the new cluster continues above Record.Flags, and so may be resumed.
+	Confirmed
+	// Finished means that every node has served in the new cluster.
+	Finished
+)
+
+// Record describes the latest recovery.
+type Record struct {
+	ID     string
+	Phase  Phase
+	Source Source
+	// Backup is the SHA-256 of the file that was restored.
+	Backup string
+	// Survivor has the new cluster's first data. It is empty if founders form the cluster.
+	Survivor string
+	// NewCluster is the ID, which founders have only once they have formed the cluster.
+	NewCluster string
+	// Flags has the request's flags that were carried out, and each givenStart.
+	Flags []string
+}
+
+// IsPending reports whether a recovery has begun, and is unfinished.
+func (r Record) IsPending() bool { return r.Phase != None && r.Phase != Finished }
+
+// IsRepeatable reports whether a recovery has begun, but has not started its cluster.
+func (r Record) IsRepeatable() bool { return r.Phase == Stopping || r.Phase == Rewriting }
+
+// IsHarmless reports whether the recovery has left every node's data as it was. Stopping a node loses its memory.
+func (r Record) IsHarmless() bool { return r.Phase < Rewriting && r.Source != FromMemory }
+
+// storedRecord is the format of a Record, which has no field for the phase.
+type storedRecord struct {
+	ID         string   `json:"id"`
+	Source     Source   `json:"source"`
+	Backup     string   `json:"backup,omitempty"`
+	Survivor   string   `json:"survivor,omitempty"`
+	SetsAside  bool     `json:"sets_aside,omitzero"`
+	Started    bool     `json:"started"`
+	NewCluster string   `json:"new_cluster,omitempty"`
+	Confirmed  bool     `json:"confirmed"`
+	Flags      []string `json:"flags,omitempty"`
+	Finished   bool     `json:"finished"`
+}
+
+// MarshalJSONTo implements [json.MarshalerTo].
+func (r Record) MarshalJSONTo(out *jsontext.Encoder) error {
+	return json.MarshalEncode(out, storedRecord{
+		ID: r.ID, Source: r.Source, Backup: r.Backup, Survivor: r.Survivor, NewCluster: r.NewCluster, Flags: r.Flags,
+		SetsAside: r.Phase == Rewriting && r.Source == FromNothing,
+		Started:   r.Phase >= Started, Confirmed: r.Phase >= Confirmed, Finished: r.Phase == Finished,
+	})
+}
+
+// UnmarshalJSONFrom implements [json.UnmarshalerFrom].
+func (r *Record) UnmarshalJSONFrom(in *jsontext.Decoder) error {
+	var s storedRecord
+	if err := json.UnmarshalDecode(in, &s); err != nil {
+		return err
+	}
+	*r = Record{ID: s.ID, Source: s.Source, Backup: s.Backup, Survivor: s.Survivor, NewCluster: s.NewCluster, Flags: s.Flags}
+	switch {
+	case s.Finished:
+		r.Phase = Finished
+	case s.Confirmed:
+		r.Phase = Confirmed
+	case s.Started:
+		r.Phase = Started
+	case s.Survivor != "" || s.SetsAside:
+		r.Phase = Rewriting
+	case s.ID != "":
+		r.Phase = Stopping
+	}
+	return nil
+}
+
+// Source is where a recovered cluster gets its state.
+type Source string
+
+// The sources.
+const (
+	FromSurvivor Source = "survivor"
+	FromBackup   Source = "backup"
+	// FromMemory is a backup that the recovery takes itself, from a node whose files have disappeared.
+	FromMemory  Source = "memory"
+	FromNothing Source = "none"
+)
+
+// isNewest reports whether the source is chosen for being newer than the other such kind. That is certain only once the
+// nodes are stopped.
+func (s Source) isNewest() bool { return s == FromSurvivor || s == FromMemory }

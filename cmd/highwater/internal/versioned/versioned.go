@@ -1,0 +1,51 @@
+// Package versioned reads and writes the JSON records of highwater apply and the recoveries, which have a field version.
+package versioned
+
+import (
+	"bytes"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
+	"errors"
+	"fmt"
+
+	"github.com/highwater/highwater/internal/textfile"
+)
+
+// Version is that of every record which this release writes.
+const Version = 1
+
+// ErrNewer follows the name of a record, as all errors of [Decode] do.
+var ErrNewer = errors.New("was written by a newer release of highwater")
+
+// Decode rejects a field that R lacks.
+func Decode[R any](content []byte) (*R, error) {
+	text, err := textfile.Decode(content) // Git may have converted the line endings
+	if err != nil {
+		return nil, err
+	}
+	var header struct {
+		Version int `json:"version"`
+	}
+	switch err := json.Unmarshal(text, &header); {
+	case err != nil:
+		return nil, fmt.Errorf("is corrupt: %w", err)
+	case header.Version > Version:
+		return nil, ErrNewer
+	case header.Version != Version:
+		return nil, fmt.Errorf("is corrupt: version must be %d", Version)
+	}
+	decoded := new(R)
+	if err := json.Unmarshal(text, decoded, json.RejectUnknownMembers(true)); err != nil {
+		return nil, fmt.Errorf("is corrupt: %w", err)
+	}
+	return decoded, nil
+}
+
+// Encode returns the same text for equal records.
+func Encode(record any) []byte {
+	var text bytes.Buffer
+	if err := json.MarshalWrite(&text, record, json.Deterministic(true), jsontext.WithIndent("  "), jsontext.AllowInvalidUTF8(true)); err != nil {
+		panic(err)
+	}
+	return append(text.Bytes(), '\n')
+}
