@@ -65,7 +65,7 @@ type scriptError struct {
 }
 
 func (e *scriptError) Error() string {
-	return cmp.Or(e.stderr, fmt.Sprintf("a step exited with %d", e.code))
+	return cmp.Or(oneLine(e.stderr), fmt.Sprintf("a step exited with %d", e.code))
 }
 
 // session is a connection over ssh, to remote/session.sh.
@@ -187,7 +187,7 @@ func (s *session) run(ctx context.Context, c call) (string, error) {
 	}
 	r, err := s.exchange(ctx, append(request, '\n'), c)
 	if err == nil && r.code != 0 {
-		err = &scriptError{r.code, oneLine(r.stderr)}
+		err = &scriptError{r.code, r.stderr}
 	}
 	return r.stdout, err
 }

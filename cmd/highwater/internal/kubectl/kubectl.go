@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/highwater/highwater/internal/version"
 )
 
 // container is the name of the nodes' container, in the chart and in the plain manifest.
@@ -27,7 +29,7 @@ var (
 	// ErrConflict means that the object has changed since it was read, and that nothing was written.
 	ErrConflict = errors.New("conflict")
 	// ErrOldImage means that a pod's binary lacks the commands that a recovery runs there.
-	ErrOldImage = errors.New("its image is older than v0.18.0")
+	ErrOldImage = errors.New("its image is older than " + version.Oldest)
 
 	errNoResponse = errors.New("no response")
 )
@@ -38,7 +40,9 @@ type ExitError struct {
 	Stderr string
 }
 
-func (e *ExitError) Error() string { return cmp.Or(e.Stderr, fmt.Sprint("exit code ", e.Code)) }
+func (e *ExitError) Error() string {
+	return cmp.Or(oneLine(e.Stderr), fmt.Sprint("exit code ", e.Code))
+}
 
 // failure is what kubectl has printed, and one of the errors above, or nil.
 type failure struct {
@@ -88,20 +92,21 @@ func (c Client) run(ctx context.Context, limit time.Duration, input []byte, args
 
 // explain classifies a failure by kubectl's words, because it exits with 1 for every error of its own.
 func explain(verb string, err error, stderr string) error {
-	stderr = strings.ToValidUTF8(strings.Join(strings.Fields(stderr), " "), "")
 	said, _, ran := strings.Cut(stderr, "command terminated with exit code")
-	f := failure{text: "kubectl " + verb + ": " + cmp.Or(stderr, err.Error())}
+	f := failure{text: "kubectl " + verb + ": " + cmp.Or(oneLine(stderr), err.Error())}
 	switch exit, exited := errors.AsType[*exec.ExitError](err); {
-	case ran && strings.Contains(said, "unexpected argument"):
-		return ErrOldImage
 	case ran && exited && exit.ExitCode() < 128: // a command that was killed has not judged anything
-		return &ExitError{exit.ExitCode(), strings.TrimSpace(said)}
+		return &ExitError{exit.ExitCode(), said}
 	case strings.Contains(stderr, "(Conflict)"):
 		f.kind = ErrConflict
 	case strings.Contains(strings.ToLower(stderr), "forbidden"):
 		f.kind = ErrForbidden
 	}
 	return f
+}
+
+func oneLine(text string) string {
+	return strings.ToValidUTF8(strings.Join(strings.Fields(text), " "), "")
 }
 
 // call sends any input as JSON, and leaves into as it is if kubectl prints nothing.
@@ -120,6 +125,15 @@ func (c Client) call(ctx context.Context, into any, input object, args ...string
 // Exec runs highwater in a pod, and returns its output. It needs a limit, because kubectl hangs if the machine has died.
 func (c Client) Exec(ctx context.Context, pod string, limit time.Duration, input []byte, args ...string) ([]byte, error) {
 	return c.run(ctx, limit, input, execArgs(pod, input != nil, args...)...)
+}
+
+// hasOldImage is false if the pod does not say its version.
+func (c Client) hasOldImage(ctx context.Context, pod string) bool {
+	var found struct {
+		Version string `json:"version"`
+	}
+	output, err := c.Exec(ctx, pod, requestTimeout, nil, "version", "--json")
+	return err == nil && json.Unmarshal(output, &found) == nil && version.TooOld(found.Version)
 }
 
 func execArgs(pod string, stdin bool, args ...string) []string {

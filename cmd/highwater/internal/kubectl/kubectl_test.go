@@ -9,12 +9,15 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
 
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/version"
 )
 
 // The texts are those of kubectl 1.34. test/kubernetes/chart runs the real one.
@@ -28,7 +31,6 @@ func TestOnlyACommandThatHasRunFailsWithAnExitError(t *testing.T) {
 		{1, "highwater: cannot recover this node\ncommand terminated with exit code 1", nil, true},
 		{1, "highwater: forbidden\ncommand terminated with exit code 1", nil, true},
 		{137, "command terminated with exit code 137", nil, false},
-		{2, "highwater: unexpected argument relay\ncommand terminated with exit code 2", ErrOldImage, false},
 		{1, `Error from server (Forbidden): pods "a" is forbidden: User "b" cannot create resource "pods/exec"`, ErrForbidden, false},
 		{1, `Error from server (Conflict): Operation cannot be fulfilled on statefulsets.apps "a"`, ErrConflict, false},
 		{1, "error: error dialing backend: connection reset by peer", nil, false},
@@ -37,6 +39,21 @@ func TestOnlyACommandThatHasRunFailsWithAnExitError(t *testing.T) {
 		_, ran := errors.AsType[*ExitError](err)
 		if ran != c.ran || c.kind != nil && !errors.Is(err, c.kind) || c.kind == nil && errors.Unwrap(err) != nil {
 			t.Errorf("explain(%q) = %#v, want the kind %v, and an ExitError: %t", c.stderr, err, c.kind, c.ran)
+		}
+	}
+}
+
+func TestRelayBlamesTheImageOnlyIfItsVersionIsOld(t *testing.T) {
+	const script = `#!/bin/sh
+case "$*" in *"version --json") echo '{"version":"'"$POD_VERSION"'"}'; exit ;; esac
+echo 'highwater: unexpected argument relay' >&2; echo 'command terminated with exit code 2' >&2; exit 2`
+	dir := t.TempDir()
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, "kubectl"), []byte(script), 0o755))
+	t.Setenv("PATH", dir)
+	for release, isOld := range map[string]bool{"v0.17.0": true, version.Oldest: false} {
+		t.Setenv("POD_VERSION", release)
+		if _, err := (Client{"hw", "locks"}).Relay(t.Context(), "hw-0"); err == nil || errors.Is(err, ErrOldImage) != isOld {
+			t.Errorf("Relay to a pod with %s returned %v, want an error that blames the image: %t", release, err, isOld)
 		}
 	}
 }

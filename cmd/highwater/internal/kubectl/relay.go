@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -59,7 +60,11 @@ func (c Client) Relay(ctx context.Context, pod string) (*http.ClientConn, error)
 		if ctx.Err() != nil {
 			exit = errNoResponse
 		}
-		return nil, explain("exec", cmp.Or(exit, err), stderr.String())
+		err = explain("exec", cmp.Or(exit, err), stderr.String())
+		if errors.As(err, new(*ExitError)) && c.hasOldImage(ctx, pod) {
+			err = ErrOldImage
+		}
+		return nil, err
 	}
 	return relay, nil
 }

@@ -3,14 +3,15 @@ package lostquorum
 import (
 	"cmp"
 	"context"
+	"encoding/json/v2"
 	"errors"
-	"regexp"
 	"slices"
-	"strconv"
+	"strings"
 	"time"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/nodeapi"
 	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
+	"github.com/highwater/highwater/httpapi/wire"
 )
 
 // SettleTime is enough for a cluster to notice a lost node, and to elect another leader.
@@ -59,14 +60,13 @@ func DataOfRewritten(done recovery.Report) Data {
 	return Data{FoundCluster: done.NewCluster, Paused: true}
 }
 
-// problemDetail matches the message of a command that has failed with --json.
-var problemDetail = regexp.MustCompile(`"detail":("(?:[^"\\]|\\.)*")`)
-
-// DetailOf returns the message in the stderr of highwater recover --json, or else all of that.
+// DetailOf returns the message of the problem that highwater recover --json has printed among its log, or else all of stderr.
 func DetailOf(stderr string) string {
-	if found := problemDetail.FindStringSubmatch(stderr); found != nil {
-		detail, _ := strconv.Unquote(found[1])
-		return cmp.Or(detail, stderr)
+	for line := range strings.Lines(stderr) {
+		var problem wire.Problem
+		if json.Unmarshal([]byte(line), &problem) == nil && problem.Detail != "" {
+			return problem.Detail
+		}
 	}
 	return stderr
 }
