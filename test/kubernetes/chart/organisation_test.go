@@ -99,18 +99,8 @@ func TestRecoveryFitsAnOrganisationsCluster(t *testing.T) {
 	})
 	step(t, "UsedStartIsRefused", func(t *testing.T) {
 		c.refused(t, command+" --resume --sequence invoices=20000", "may have resumed that sequence at 20000")
-	})
-	step(t, "GuardThatOnlyTheClusterReaches", func(t *testing.T) {
-		mark := c.guardInTheCluster(t)
-		c.refused(t, command+" --guard postgres://app@db.invalid/shop", "run highwater fence floor in a pod")
-		if output := c.sh(t, manual(t, "Reach a guard", 1)[0]); !strings.Contains(output, fmt.Sprintf("\n%d\n", mark)) {
-			t.Fatalf("the pod has not printed the mark %d", mark)
-		}
-		c.sh(t, fmt.Sprint(command, " --resume --sequence invoices=30000 --token-floor ", mark+1))
+		c.sh(t, command+" --resume --sequence invoices=30000")
 		app.await(t, 30000)
-		if token := c.grant(t); token <= mark {
-			t.Fatalf("got the token %d, want one above the guard's mark %d", token, mark)
-		}
 	})
 	rebuild := command + " --from-backup backups/large --resume --sequence invoices=40000"
 	step(t, "LargeBackupOverASlowLink", func(t *testing.T) {
@@ -119,6 +109,16 @@ func TestRecoveryFitsAnOrganisationsCluster(t *testing.T) {
 		c.awaitEmptyPods(t)
 		c.sh(t, "jq '.clusters[0].cluster.server = \""+c.slowLink(t)+"\"' ~/on-call > ~/slow")
 		c.sh(t, edit(t, rebuild, "~/on-call", "~/slow")+" --dry-run")
+	})
+	var mark int64
+	step(t, "GuardThatOnlyTheClusterReaches", func(t *testing.T) {
+		mark = c.guardInTheCluster(t)
+		c.refused(t, rebuild+" --guard postgres://app@db.invalid/shop", "run highwater fence floor in a pod")
+		if output := c.sh(t, manual(t, "Reach a guard", 1)[0]); !strings.Contains(output, fmt.Sprintf("\n%d\n", mark)) {
+			t.Fatalf("the pod has not printed the mark %d", mark)
+		}
+		// The mark is ahead of the clocks, so the automatic sequence needs a start too.
+		rebuild += fmt.Sprintf(" --token-floor %d --sequence witness=%[1]d", mark+1)
 	})
 	// Three machines are left. Without that of highwater-0, the worker that binds its new claim runs on another pod's.
 	step(t, "TwoVolumesOnOneMachine", func(t *testing.T) {
@@ -132,6 +132,9 @@ func TestRecoveryFitsAnOrganisationsCluster(t *testing.T) {
 		c.sh(t, "kubectl uncordon "+machine+"\n"+advice+"\n"+rebuild)
 		app.await(t, 40000)
 		c.awaitVoters(t, 3)
+		if token := c.grant(t); token <= mark {
+			t.Fatalf("got the token %d, want one above the guard's mark %d", token, mark)
+		}
 	})
 }
 
