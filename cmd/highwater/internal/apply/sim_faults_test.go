@@ -188,7 +188,7 @@ func (s *sim) startSecondOperator() {
 	}
 	s.shared = true
 	s.others.Go(func() {
-		time.Sleep(time.Millisecond)
+		time.Sleep(time.Duration(r.number) * time.Millisecond) // two can begin at one step
 		r.apply()
 	})
 }

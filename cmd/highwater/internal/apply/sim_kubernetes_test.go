@@ -161,8 +161,8 @@ func (set *simSet) deletePod(name string) {
 
 // userOf returns the oldest pod with a claim, to whose machine the volume is attached.
 func (set *simSet) userOf(claim string) (first *simPod) {
-	for _, pod := range set.pods {
-		if pod.claim == claim && (first == nil || pod.startsAt.Before(first.startsAt)) {
+	for _, name := range slices.Sorted(maps.Keys(set.pods)) { // two can have the same age
+		if pod := set.pods[name]; pod.claim == claim && (first == nil || pod.startsAt.Before(first.startsAt)) {
 			first = pod
 		}
 	}
@@ -396,7 +396,9 @@ func (n *simNamespace) execute(pod *simPod, claim *simClaim, input []byte, args 
 	action := "recover"
 	switch {
 	case has("inspect"):
-		report := kubernetes.VolumeReport{HasData: m.disk != nil, DataDir: "/data", Replaces: pod.replaces, Level: m.installed.level, Now: time.Now().Add(m.clockError)}
+		report := kubernetes.VolumeReport{
+			HasData: m.disk != nil, DataDir: "/data", Replaces: pod.replaces, Level: m.installed.level, Now: time.Now().Add(m.clockError),
+		}
 		if has("--stopped") && report.HasData {
 			var err error
 			if report.Data, err = readReport(disk.data(call{args: []string{"read"}})); err != nil {
