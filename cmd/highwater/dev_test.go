@@ -37,16 +37,16 @@ func TestDevTranscriptWorksAsPrinted(t *testing.T) {
 	}
 	rest := string(got)
 	for _, want := range []string{
-		`"holder":"worker-A","token":\d{15},"ttl_ms":60000`, // worker-A acquires
-		`lease-held.*"current_token":\d{15}`,                // worker-B does not
-		`{"released":true}`,                                 // worker-A releases
-		`"holder":"worker-B","token":\d{15},"ttl_ms":5000`,  // worker-B acquires
-		`lease-lost.*"status":410`,                          // worker-A wakes up
+		`"holder":"worker-A","token":\d{14,15},"ttl_ms":60000`, // worker-A acquires
+		`lease-held.*"current_token":\d{14,15}`,                // worker-B does not
+		`{"released":true}`,                                    // worker-A releases
+		`"holder":"worker-B","token":\d{14,15},"ttl_ms":5000`,  // worker-B acquires
+		`lease-lost.*"status":410`,                             // worker-A wakes up
 		`acquired invoices/43 as worker-A`,
-		`invoices/43 +\d{15} +worker-A`,
-		`token \d{15}: current, invoices/43`,
+		`invoices/43 +\d{14,15} +worker-A`,
+		`token \d{14,15}: current, invoices/43`,
 		`released invoices/43`,
-		`(\d{15}\n){3}`,
+		`(\d{14,15}\n){3}`,
 		`node n1, leader n[123]`,
 	} {
 		at := regexp.MustCompile(want).FindStringIndex(rest)

@@ -228,7 +228,7 @@ func normal(printed string) string {
 		{`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z`, "TIME"},
 		{`"(remaining|waited|retry_after)_ms":\d+`, `"${1}_ms":N`},
 		{`[0-9a-f]{32}`, "SESSION"},
-		{`\b[4-9]\d{14}\b`, "TOKEN"}, // above the automatic floor
+		{`\b[4-9]\d{13,14}\b`, "TOKEN"}, // above the automatic floor, or the floor of highwater dev
 		{`(leader|follower) +(yes|no) +\S+ +\d+ +\S+`, "ROLE $2 CONTACT LAG VERSION"},
 		{`\b(term|index|entry|entries up to) \d+`, "$1 N"},
 		{`\b(checksum|digest) [0-9a-f]{16}`, "$1 SUM"},
