@@ -22,8 +22,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// applyCommand reads only how to connect from the environment, where a permission to do something dangerous would be
-// forgotten.
+// applyCommand reads only how to connect from the environment. A permission to do something dangerous would be forgotten
+// there.
 type applyCommand struct {
 	printFlags
 	Nodes []string `arg:"" optional:"" name:"node" sep:"none" help:"ID=HOST or ID=HOST:PORT: add a node, or change its address."`
@@ -213,7 +213,7 @@ func (c *applyCommand) apply(ctx context.Context, out *streams, request apply.Re
 
 func machineCells(n apply.Node) []string { return []string{n.ID, n.Host, n.Versions(), n.State} }
 
-// printApplyPlan prints nothing with --json, whose one value follows the run.
+// printApplyPlan prints nothing with --json, whose only output follows the run.
 func printApplyPlan(out *streams, r apply.Result, cells func(apply.Node) []string) error {
 	if out.JSON {
 		return nil

@@ -7,8 +7,8 @@ import (
 	"github.com/highwater/highwater/cluster"
 )
 
-// hasData is what apply asks the binary on a machine, which knows the layout of its own release. Later releases of
-// apply depend on its name and output.
+// hasData is the command with which apply asks a machine whether a node has data. The machine's binary knows the layout of
+// its own release. Later releases of apply depend on the command's name and output.
 type hasData struct {
 	DataDir string `arg:"" help:"The node's data directory."`
 }

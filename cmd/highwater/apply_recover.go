@@ -18,7 +18,7 @@ import (
 )
 
 // recoveryFlags are the decisions of a recovery that only a person can make. A shell can have the variables of --guard and
-// --token-floor for other commands, so without --recover those have no effect.
+// --token-floor for other commands, so without --recover those variables have no effect.
 type recoveryFlags struct {
 	Recover       bool     `env:"-" help:"Make a new cluster from a survivor or a backup, after a majority of the disks is lost for good. No lease can be renewed."`
 	Lost          []string `env:"-" placeholder:"ID" help:"With --recover: this unreachable machine will never boot with its data. Repeatable."`
@@ -100,7 +100,8 @@ func checkSource(survivor, fromBackup string, withoutBackup, discardData bool) e
 	return nil
 }
 
-// showRecovery prints with --json only what a user must see to answer the question.
+// showRecovery prints how the new cluster will continue. With --json, it prints only if the user is about to be asked, and
+// to stderr.
 func showRecovery(out *streams, plan *recovery.Plan, resume bool) {
 	if out.JSON && (resume || !isTerminal(os.Stdin)) {
 		return

@@ -38,11 +38,11 @@ func check(ctx context.Context, c connection, m *machine, offered *deb, progress
 			return err
 		}
 	}
-	if isTooOld(m.check.version) { // the plan says so
+	if isTooOld(m.check.version) { // whyTooOld reports this in the plan
 		return nil
 	}
 	output, err := c.run(ctx, call{script: "check", input: archive(pick(m.want, m.outdated()))})
-	if failed, ok := errors.AsType[*scriptError](err); ok && !m.isBlank() { // it must still lose a revoked API key
+	if failed, ok := errors.AsType[*scriptError](err); ok && !m.isBlank() { // the machine must still lose a revoked API key
 		m.check.failure, m.check.broken = failed.Error(), true
 		return nil
 	} else if err == nil {
@@ -51,7 +51,7 @@ func check(ctx context.Context, c connection, m *machine, offered *deb, progress
 	return err
 }
 
-// upload unpacks the package on a machine, unless that is known to have installed the very same one.
+// upload unpacks the package on a machine, unless the machine is known to have installed the very same package.
 func upload(ctx context.Context, c connection, m *machine, offered *deb, progress func(string)) error {
 	if m.installed {
 		output, err := c.run(ctx, call{script: "package", args: []string{"recall", offered.checksum}})

@@ -25,7 +25,7 @@ import (
 // directory is the cluster's directory, and the update that a run has planned for it.
 type directory struct {
 	path    string
-	nodes   map[string]setup.Files // before the update
+	nodes   map[string]setup.Files // each node's files before the update, by node ID
 	update  *setup.Update
 	record  directoryRecord
 	lineage lostquorum.Lineage
@@ -77,7 +77,7 @@ func (d *directory) lists(id string) bool {
 	return false
 }
 
-// load leaves a record as it is if the directory lacks its file.
+// load reads a record from the directory. If the file does not exist, into stays unchanged.
 func load[R directoryRecord | lostquorum.Lineage](d *directory, name string, into *R) error {
 	path := filepath.Join(d.path, name)
 	content, err := os.ReadFile(path)
@@ -97,7 +97,7 @@ func load[R directoryRecord | lostquorum.Lineage](d *directory, name string, int
 	return nil
 }
 
-// readRecord adopts a directory that has none.
+// readRecord loads the directory's record. A directory without a record is adopted with the files that it has.
 func (d *directory) readRecord() error {
 	d.record = directoryRecord{Version: versioned.Version, Adopted: map[string]checksums{}}
 	for id, files := range d.nodes {
@@ -160,7 +160,7 @@ func withoutRemoved(views []survey.View, removed []string, lists func(id, cluste
 
 // commit writes the record and then the update, unless the directory has changed since it was read.
 func (d *directory) commit() error {
-	nodes, _ := setup.ReadNodes(d.path) // an error leaves them different
+	nodes, _ := setup.ReadNodes(d.path) // after an error, the comparison below fails
 	stored := setup.Files{}
 	for name := range d.stored {
 		stored[name], _ = os.ReadFile(filepath.Join(d.path, name))
@@ -172,7 +172,7 @@ func (d *directory) commit() error {
 	if err := d.saveRecord(); err != nil {
 		return err
 	}
-	if len(d.lineage.Abandoned) > 0 { // before the update forgets them
+	if len(d.lineage.Abandoned) > 0 { // the update makes the directory forget the abandoned addresses
 		if err := d.saveLineage(); err != nil {
 			return err
 		}
@@ -193,7 +193,7 @@ func (d *directory) saveRecord() error { return save(d, directoryRecordFile, d.r
 
 func (d *directory) saveLineage() error { return save(d, directoryLineageFile, d.lineage) }
 
-// save writes only a record that has changed, because the directory may be read-only.
+// save writes a record only if it has changed, because the directory may be read-only.
 func save[R directoryRecord | lostquorum.Lineage](d *directory, name string, r R) error {
 	content := versioned.Encode(r)
 	if old, err := versioned.Decode[R](d.stored[name]); err == nil && bytes.Equal(versioned.Encode(*old), content) {

@@ -25,7 +25,7 @@ func withFormed(files setup.Files) setup.Files {
 	return files
 }
 
-// isMarkedFormed reports whether any node's settings, here or on its machine, keep it from forming a cluster.
+// isMarkedFormed reports whether any node's settings, in the directory or on its machine, keep it from forming a cluster.
 func (f *facts) isMarkedFormed() bool {
 	return slices.ContainsFunc(f.machines, func(m *machine) bool { return saysFormed(m.want) || saysFormed(m.have) })
 }
@@ -34,8 +34,9 @@ func (f *facts) isMarkedFormed() bool {
 // to form the cluster.
 func (r *Run) hasHadLeader() bool { return r.cluster.HasLeader() || r.dir.record.FeatureLevel > 0 }
 
-// markDirectory and lacksFormed see to it that lost disks do not lead to a second cluster. The setting is a record of
-// what has happened, so no plan shows it, and a machine gets it even while its other settings wait for a restart.
+// markDirectory sets HIGHWATER_FORMED in the directory, so that lost disks do not lead to a second cluster. lacksFormed
+// finds the machines that need the setting too. It records what has happened, so no plan shows it, and a machine gets it
+// even while its other settings wait for a restart.
 func (r *Run) markDirectory() error {
 	changed, err := setup.MarkFormed(r.dir.path)
 	r.dir.changed = r.dir.changed || changed

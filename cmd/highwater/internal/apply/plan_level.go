@@ -5,14 +5,15 @@ import (
 	"slices"
 )
 
-// keepRollbackPossible leaves out the steps after which the feature level would rise, unless the request allows that.
-// If one is a removal, it refuses the run.
+// keepRollbackPossible leaves out the steps after which the feature level would rise, unless the request allows that. If
+// such a step is a removal, it refuses the run.
 //
 // It rises once every member responds and supports a higher one. So a member holds it back by running an old binary, or
 // by not running, and its restart, start or removal can each be the step that ends the chance of a rollback.
 func (p *planner) keepRollbackPossible() {
 	level := p.featureLevel()
-	if level == 0 { // no run has seen it, and no node responds, but it cannot exceed what each binary supports
+	// No run has seen the level, and no node responds. But the level cannot exceed what each binary supports.
+	if level == 0 {
 		for _, m := range p.fit() {
 			if m.hasData && (level == 0 || m.installedLevel < level) {
 				level = m.installedLevel
@@ -25,7 +26,8 @@ func (p *planner) keepRollbackPossible() {
 		return
 	}
 
-	// holders are certain to hold the level back. A machine that cannot be inspected may return with a newer binary.
+	// holders are the members that are certain to hold the level back. A machine that cannot be inspected may return with a
+	// newer binary.
 	holders := map[string]bool{}
 	for _, m := range slices.Concat(p.fit(), usable(p.leaving)) {
 		isMember := p.cluster.IsMember(m.id) || !p.cluster.Exists() && m.hasData

@@ -9,7 +9,8 @@ import (
 	"github.com/highwater/highwater/internal/version"
 )
 
-// isTooOld is false for an unknown version, whose binary gets the ordinary check.
+// isTooOld reports whether a version is before [version.Oldest]. An unknown version is not, so its binary gets the ordinary
+// check.
 func isTooOld(v string) bool { return v != "" && version.TooOld(v) }
 
 // whyTooOld returns why a machine cannot use the binary that its next start would have, or "".
@@ -23,10 +24,10 @@ func (f *facts) whyTooOld(m *machine) string {
 	return fmt.Sprintf("it has %s, which is older than %s: add --package", m.check.version, version.Oldest)
 }
 
-// runningTooOld returns the versions of the nodes that run one before [version.Oldest], by their IDs.
+// runningTooOld returns the versions of the nodes that run a release before [version.Oldest], by their IDs.
 func (f *facts) runningTooOld() map[string]string {
 	old := map[string]string{}
-	for _, n := range f.cluster.Current.Nodes { // ssh may not reach these
+	for _, n := range f.cluster.Current.Nodes { // ssh may not reach these members
 		if n.Healthy && isTooOld(n.Version) {
 			old[n.ID] = n.Version
 		}

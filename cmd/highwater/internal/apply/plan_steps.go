@@ -15,11 +15,12 @@ const (
 	actUpdate action = iota
 	// actCopy gives a machine its files and its record. These steps run at once.
 	actCopy
-	// actEnable is for a node that runs, but would not after a reboot.
+	// actEnable enables the service of a node that runs, but would not start after a reboot.
 	actEnable
 	// actEvict removes a member that does not serve, so that it neither holds a successor's ID nor counts for the quorum.
 	actEvict
-	// actStart is for a member or a founder. These steps run at once, because no node serves without a quorum.
+	// actStart starts a member, or a founder of a new cluster. These steps run at once, because no node serves without a
+	// quorum.
 	actStart
 	// actJoin starts an empty node, which joins the cluster.
 	actJoin
@@ -36,7 +37,7 @@ type step struct {
 	names []string
 	// replaced means that the machine of an evicted member is its successor's, so the service stays.
 	replaced bool
-	// reasons are those for a restart.
+	// reasons say why the node is restarted.
 	reasons []string
 }
 
@@ -52,7 +53,7 @@ type plan struct {
 	recovery *lostquorum.Plan
 	// forms means that the nodes of actStart form a new cluster.
 	forms bool
-	// revoked is for the machines' records.
+	// revoked has the identifiers of the revoked API keys, for the machines' records.
 	revoked []string
 	// undone is what keeps the machines from matching the directory even after this plan.
 	undone []string
@@ -65,7 +66,7 @@ func (p *plan) add(s step) {
 	slices.SortStableFunc(p.steps, func(a, b step) int { return cmp.Compare(a.action, b.action) })
 }
 
-// with returns the part of the list that has an action.
+// with returns the steps that have an action. The result shares its elements with p.steps.
 func (p *plan) with(a action) []step {
 	byAction := func(s step, a action) int { return cmp.Compare(s.action, a) }
 	from, _ := slices.BinarySearchFunc(p.steps, a, byAction)
@@ -78,7 +79,7 @@ func (p *plan) has(id string, actions ...action) bool {
 	return slices.ContainsFunc(p.steps, func(s step) bool { return slices.Contains(actions, s.action) && s.id == id })
 }
 
-// drop deletes the steps for which a function returns true. It asks about each, in order.
+// drop deletes the steps for which unwanted returns true. It calls unwanted once for each step, in order.
 func (p *plan) drop(unwanted func(step) bool) {
 	var kept []step
 	for _, s := range p.steps {

@@ -148,7 +148,7 @@ func (f *facts) copyDetails(s step) (details []string) {
 // credential matches a value that may contain an API key, or a URL's password.
 var credential = regexp.MustCompile(`hwk_|@`)
 
-// settingDetails shows the values of only those variables that are known to be no secret.
+// settingDetails lists the variables that differ. It shows a value only if the variable is known not to be secret.
 func (f *facts) settingDetails(before, after map[string]string) (details []string) {
 	before, after = maps.Clone(before), maps.Clone(after)
 	for _, name := range incidentalVariables {

@@ -13,15 +13,17 @@ const (
 // directoryRecord is kept in the cluster's directory.
 type directoryRecord struct {
 	Version int `json:"version"`
-	// Revisions name the runs that have changed a machine from this directory. It lists each before any machine does.
+	// Revisions name the runs that have changed a machine from this directory. Each revision is listed here before any
+	// machine's record has it.
 	Revisions []string `json:"revisions"`
 	// Formed means that the cluster has existed, so --new-cluster would form a second one.
 	Formed bool `json:"formed"`
-	// FeatureLevel is the last that the cluster has reported, for a run during which every node is stopped.
+	// FeatureLevel is the last level that the cluster has reported, for a run during which every node is stopped.
 	FeatureLevel int `json:"feature_level"`
-	// Hosts include those of removed nodes, so that an interrupted removal can be finished.
+	// Hosts has each node's host, by node ID. It includes removed nodes, so that an interrupted removal can be finished.
 	Hosts map[string]string `json:"hosts"`
-	// Adopted are the nodes' files before the first run. A machine without a record of its own should have these.
+	// Adopted has the checksums of the nodes' files before the first run. A machine without a record of its own should have
+	// those files.
 	Adopted map[string]checksums `json:"adopted"`
 }
 
@@ -36,7 +38,7 @@ type machineRecord struct {
 	New bool `json:"new"`
 }
 
-// checksums are the results of checksum that each file may have. It has two while it is being replaced.
+// checksums has the checksums that each file may have, by its name. A file has two while it is being replaced.
 type checksums map[string][]string
 
 // accept reports whether a file may have a checksum. A file that is not listed must be missing.

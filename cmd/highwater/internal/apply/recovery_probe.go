@@ -22,8 +22,8 @@ const probeTimeout = 10 * time.Second
 // changedHostKey matches OpenSSH's refusal of a machine that is not the one it knows.
 var changedHostKey = regexp.MustCompile(`(?i)host key for \S+ has changed|REMOTE HOST IDENTIFICATION HAS CHANGED`)
 
-// listGivenUp notes the machines that are said to be lost, and those that nodes move away from. From then on, no survey
-// waits for a lost machine.
+// listGivenUp notes the machines that are said to be lost, and the machines that nodes move away from. From then on, no
+// survey waits for a lost machine.
 func (r *Run) listGivenUp() {
 	f := &r.facts
 	for _, m := range r.allMachines() {
@@ -54,8 +54,8 @@ func (r *Run) listGivenUp() {
 	r.cluster.Nodes = slices.DeleteFunc(slices.Clone(r.cluster.Nodes), func(n nodeapi.Endpoint) bool { return slices.Contains(f.Recovery.Lost, n.ID) })
 }
 
-// probeGivenUp returns why some of those machines may not be lost. With justDialed, it does not log in to the lost
-// machines again.
+// probeGivenUp returns why some of the lost or abandoned machines may not be lost. With justDialed, it does not log in to
+// the lost machines again.
 func (r *Run) probeGivenUp(ctx context.Context, justDialed bool) []string {
 	all := slices.Concat(r.facts.lost, r.facts.lineage.Abandoned)
 	reasons := make([]string, len(all))

@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 )
 
-// markReplaced names the old clusters in every node's settings, for good. A node refuses to start with its own cluster
+// markReplaced names the old clusters in every node's settings, permanently. A node refuses to start with its own cluster
 // among them, so this waits until the old data is set aside.
 func (r *Run) markReplaced(ctx context.Context) error {
 	h := r.facts.lineage

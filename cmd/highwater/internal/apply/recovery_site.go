@@ -45,7 +45,8 @@ func (r machineSite) StoreLineage(ctx context.Context) error {
 	})
 }
 
-// Stop disables the nodes too, so that no reboot starts one with its old data. It then updates the machines.
+// Stop stops and disables the nodes, so that no reboot starts a node with its old data. It then installs the package and
+// copies the files.
 func (r machineSite) Stop(ctx context.Context) error {
 	stopping := slices.Concat(r.facts.named(r.plan.recovery.Cleared), usable(r.facts.leaving))
 	err := r.onAll(stopping, func(m *machine, _ connection) error {
@@ -123,11 +124,11 @@ func (r machineSite) setPause(ctx context.Context, lines []byte) error {
 	})
 }
 
-// StartNewCluster starts the nodes that have its data, or its founders.
+// StartNewCluster starts the nodes that have the new cluster's data, or the founders of that cluster.
 func (r machineSite) StartNewCluster(ctx context.Context) error {
 	f := &r.facts
 	founds := f.lineage.Recovery.NewCluster == ""
-	// Only now, because a machine may have been replaced since an interrupted run.
+	// The old clusters are named only now, because a machine may have been replaced since an interrupted run.
 	if err := r.markReplaced(ctx); err != nil {
 		return err
 	}
@@ -150,7 +151,7 @@ func (r machineSite) StartNewCluster(ctx context.Context) error {
 // StartOthers is an ordinary run, which may start the nodes that are not members yet.
 func (r machineSite) StartOthers(ctx context.Context) error {
 	f := &r.facts
-	// An interrupted run may have just started one.
+	// An interrupted run may have just started a node.
 	joins := func(m *machine) bool { return m.running != nil && !r.cluster.Votes(m.id) }
 	if _, err := r.cluster.Await(ctx, min(lostquorum.SettleTime, f.Wait), func() bool { return !slices.ContainsFunc(r.locked, joins) }); err != nil {
 		return err
@@ -177,7 +178,7 @@ func (r machineSite) StartOthers(ctx context.Context) error {
 	return lostquorum.Save(ctx, r, func(record *lostquorum.Record) { record.Phase = lostquorum.Finished })
 }
 
-// PrepareResume changes the settings, so that no restart pauses a node again.
+// PrepareResume removes HIGHWATER_PAUSED from the machines' settings, so that no restart pauses a node again.
 func (r machineSite) PrepareResume(ctx context.Context) error {
 	if !r.cluster.Grants() {
 		if reasons := r.probeGivenUp(ctx, false); len(reasons) > 0 { // the user may have taken long to confirm

@@ -28,7 +28,7 @@ func (p *planner) listRevoked() {
 
 func (m *machine) hasRevokedKey() bool { return keysOnlyIn(m.have, m.want, "") != nil }
 
-// planRevocation is all that a run does after a failed check.
+// planRevocation plans the removal of revoked API keys, which is all that a run does after a failed check.
 func (p *planner) planRevocation() {
 	p.leave("only API keys are revoked, because a check has failed")
 	p.undone = append(p.undone, p.failedChecks...)
@@ -39,7 +39,7 @@ func (p *planner) planRevocation() {
 	p.listRevoked()
 }
 
-// withOnlyRevocations returns want with an auth file that needs no check. That has only lines which the node accepts
+// withOnlyRevocations returns want with an auth file that needs no check. That file has only lines which the node accepts
 // already, and the keys that an update issues, which every release can read.
 func withOnlyRevocations(have, want setup.Files) setup.Files {
 	var content []byte
@@ -57,7 +57,7 @@ func withOnlyRevocations(have, want setup.Files) setup.Files {
 	keep(want, have, func(name string, shared bool) bool {
 		return !shared && (name == setup.OperatorKey || name == setup.JoinKey)
 	})
-	if content == nil { // a node would refuse that file, and keep its keys
+	if content == nil { // a node would refuse an empty auth file, and keep its keys
 		return want
 	}
 	want = maps.Clone(want)
@@ -65,11 +65,12 @@ func withOnlyRevocations(have, want setup.Files) setup.Files {
 	return want
 }
 
-// adjustKeys decides what only the machines can show about the auth file.
+// adjustKeys makes the decisions about the auth file that depend on the machines: whether the run revokes a key, and whether
+// it needs a new join key.
 func (r *Run) adjustKeys(context.Context) error {
 	f := &r.facts
 	r.revokes = slices.ContainsFunc(usable(f.machines), (*machine).hasRevokedKey)
-	// A lost machine must not join with its old API keys. An unfinished attempt has seen to that.
+	// A lost machine must not join with its old API keys. An unfinished attempt has already rotated the join key.
 	recovers := f.Recovery != nil && !f.forRecovery().Continues() && !f.lineage.Recovery.IsRepeatable()
 	// The lost disk of a replaced node has the join key too. Once its successor has data, the replacement is complete.
 	isReplaced := func(m *machine) bool { return slices.Contains(f.Replace, m.id) && !m.hasData }
@@ -91,7 +92,7 @@ func (r *Run) leavesWithJoinKey(m *machine) bool {
 	return r.dir.lists(m.id) || r.cluster.IsMember(m.id) || r.dir.update.IsJoinKey(key)
 }
 
-// rotateJoinKey adds that to the update.
+// rotateJoinKey plans the directory's update again, with a new join key.
 func (r *Run) rotateJoinKey() error {
 	if err := r.dir.plan(r.facts.Request, true); err != nil {
 		return err

@@ -34,7 +34,8 @@ const (
 	packageTimeout = 10 * time.Minute
 )
 
-// keepAliveInterval is far below the silence after which remote/session.sh ends. An upload reports its progress as often.
+// keepAliveInterval is far below the silence after which remote/session.sh ends. An upload reports its progress at the same
+// interval.
 const keepAliveInterval = 5 * time.Second
 
 var errNoResponse = errors.New("no response")
@@ -74,7 +75,7 @@ type session struct {
 	stdin     io.WriteCloser
 	writing   sync.Mutex    // keeps a request in one piece
 	responses chan response // closed when ssh has exited; read the next two fields only after that
-	stderr    bytes.Buffer  // of ssh
+	stderr    bytes.Buffer  // what ssh has printed on stderr
 	login     string        // what the login printed, unless the session began
 	lost      error
 }
@@ -107,7 +108,7 @@ func connect(ctx context.Context, command []string) (*session, error) {
 		return nil, err
 	}
 	go func() {
-		_ = ssh.Wait() // its stderr says more
+		_ = ssh.Wait() // ssh's stderr says more than its exit code
 		stdout.Close()
 	}()
 	tag := rand.Text()
@@ -122,7 +123,7 @@ func connect(ctx context.Context, command []string) (*session, error) {
 	case err == nil:
 		go s.keepAlive(life)
 	default:
-		s.end() // which exchange has not done if ctx ended before it began
+		s.end() // exchange has not ended the session if ctx ended before it began
 	}
 	return s, err
 }
@@ -134,7 +135,8 @@ func (s *session) keepAlive(ctx context.Context) {
 	}
 }
 
-// send counts the bytes of the input. It ignores errors, which occur only if ssh has exited.
+// send writes a request and its input, and counts the input's bytes in sent. It ignores errors, which occur only if ssh has
+// exited.
 func (s *session) send(request, input []byte, sent *atomic.Int64) {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -246,7 +248,7 @@ func (s *session) close() {
 	s.end()
 }
 
-// oneLine returns the end of a program's output.
+// oneLine returns the end of a program's output, as one line of about 500 bytes at most.
 func oneLine(output string) string {
 	const most = 500
 	line := strings.Join(strings.Fields(output), " ")

@@ -11,11 +11,12 @@ import (
 )
 
 // kubectl exec can drop the output that is still on its way when the process in the pod exits. So the process that sends a
-// file reports the length on stderr, and exits only when its input ends, which the receiver causes once it has that much.
+// file reports the length on stderr, and exits only when its input ends, which the receiver causes once it has that many
+// bytes.
 
 const lengthLine = "sent %d bytes\n"
 
-// SendFile is the end of [Client.ReadFile] in the pod.
+// SendFile is the pod's side of [Client.ReadFile].
 func SendFile(file, stdin io.Reader, stdout, stderr io.Writer) error {
 	length, err := io.Copy(stdout, file)
 	if err != nil {
@@ -51,7 +52,8 @@ type download struct {
 	stdout, stderr bytes.Buffer
 }
 
-// isComplete skips the other lines of stderr, which are kubectl's warnings.
+// isComplete reports whether stdout has the length that the sender has reported. It ignores the other lines of stderr, which
+// are kubectl's warnings.
 func (d *download) isComplete() bool {
 	return bytes.Contains(d.stderr.Bytes(), fmt.Appendf(nil, lengthLine, d.stdout.Len()))
 }
@@ -67,7 +69,7 @@ func (s downloadStream) Write(p []byte) (int, error) {
 	defer s.mu.Unlock()
 	s.buffer.Write(p)
 	if s.isComplete() {
-		_ = s.stdin.Close() // a further warning closes it again
+		_ = s.stdin.Close() // a further warning from kubectl closes stdin again
 	}
 	return len(p), nil
 }

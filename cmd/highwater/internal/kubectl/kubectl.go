@@ -53,9 +53,9 @@ type failure struct {
 func (f failure) Error() string { return f.text }
 func (f failure) Unwrap() error { return f.kind }
 
-// Client is safe for concurrent use.
+// Client runs kubectl for one StatefulSet. It is safe for concurrent use.
 type Client struct {
-	Name, Namespace string // of the StatefulSet
+	Name, Namespace string // the StatefulSet's name and namespace
 }
 
 type object = map[string]any
@@ -71,7 +71,7 @@ var pinnedFlags = map[string][]string{
 	"exec":   {"--tty=false"},
 }
 
-// command takes the verb as the first argument.
+// command returns a kubectl command. The first argument must be the verb.
 func (c Client) command(ctx context.Context, args ...string) *exec.Cmd {
 	command := exec.CommandContext(ctx, "kubectl", slices.Concat([]string{"--namespace", c.Namespace}, args[:1], pinnedFlags[args[0]], args[1:])...)
 	command.WaitDelay = time.Second // a credential plugin can keep the pipes open
@@ -109,7 +109,7 @@ func oneLine(text string) string {
 	return strings.ToValidUTF8(strings.Join(strings.Fields(text), " "), "")
 }
 
-// call sends any input as JSON, and leaves into as it is if kubectl prints nothing.
+// call runs kubectl with any input as JSON, and decodes the output. If kubectl prints nothing, into stays unchanged.
 func (c Client) call(ctx context.Context, into any, input object, args ...string) error {
 	text, err := json.Marshal(input)
 	if err != nil {
@@ -127,7 +127,8 @@ func (c Client) Exec(ctx context.Context, pod string, limit time.Duration, input
 	return c.run(ctx, limit, input, execArgs(pod, input != nil, args...)...)
 }
 
-// hasOldImage is false if the pod does not say its version.
+// hasOldImage reports whether a pod's binary is older than [version.Oldest]. It is false if the pod does not report its
+// version.
 func (c Client) hasOldImage(ctx context.Context, pod string) bool {
 	var found struct {
 		Version string `json:"version"`

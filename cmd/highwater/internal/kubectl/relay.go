@@ -86,7 +86,7 @@ func openRelay(ctx context.Context, conn net.Conn) (*http.ClientConn, error) {
 	return relay, response.Body.Close()
 }
 
-// ServeRelay is the end in the pod. It returns when its input ends.
+// ServeRelay is the pod's side of [Client.Relay]. It returns when its input ends.
 func ServeRelay(input io.Reader, output io.Writer, node *url.URL, trust *tls.Config, apiKey string) error {
 	proxy := &httputil.ReverseProxy{
 		Transport: &http.Transport{TLSClientConfig: trust},

@@ -13,7 +13,7 @@ const (
 	replacesSetting = "HIGHWATER_REPLACES"
 )
 
-// StatefulSet is what a recovery needs of one.
+// StatefulSet has the parts of a Kubernetes StatefulSet that a recovery needs.
 type StatefulSet struct {
 	UID, ResourceVersion string
 	Generation           int // rises with each change of the spec
@@ -90,7 +90,7 @@ func (c Client) read(raw rawStatefulSet) (StatefulSet, error) {
 	return set, nil
 }
 
-// StatefulSet reads it.
+// StatefulSet fetches the nodes' StatefulSet.
 func (c Client) StatefulSet(ctx context.Context) (StatefulSet, error) {
 	var raw rawStatefulSet
 	if err := c.call(ctx, &raw, nil, "get", "statefulset", c.Name); err != nil {
@@ -101,7 +101,7 @@ func (c Client) StatefulSet(ctx context.Context) (StatefulSet, error) {
 
 // Change is one atomic update of a StatefulSet.
 type Change struct {
-	Annotations map[string]string // the others stay
+	Annotations map[string]string // the annotations to set; all others stay
 	Replicas    int
 	// ReadReplaced edits the template, so that StatefulSet.ReadsReplaced holds.
 	ReadReplaced bool
@@ -153,9 +153,10 @@ func (c Client) Replaced(ctx context.Context) ([]string, error) {
 	return splitIDs(found.Data[replacesSetting]), err
 }
 
-// SetReplaced writes that ConfigMap. No release contains it and nothing owns it, so it outlasts upgrades and rollbacks.
+// SetReplaced writes the ConfigMap NAME-replaces. No release contains it and nothing owns it, so it outlasts upgrades and
+// rollbacks.
 func (c Client) SetReplaced(ctx context.Context, set StatefulSet, ids []string) error {
-	// Argo CD can take an object with the release's labels for one that has left the chart.
+	// Argo CD can take an object with the release's labels for an object that has left the chart.
 	keep := object{"argocd.argoproj.io/sync-options": "Prune=false", "argocd.argoproj.io/compare-options": "IgnoreExtraneous"}
 	return c.call(ctx, new(struct{}), object{
 		"apiVersion": "v1", "kind": "ConfigMap", "data": object{replacesSetting: strings.Join(ids, ",")},

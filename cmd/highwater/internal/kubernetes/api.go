@@ -23,7 +23,7 @@ var errPodDoesNotRun = errors.New("its pod does not run")
 type podAPI struct {
 	nodeapi.HTTP
 	kubectl kubectl.Client
-	relays  sync.Map // of *http.ClientConn, by pod
+	relays  sync.Map // a *http.ClientConn for each pod's name
 }
 
 func newPodAPI(c kubectl.Client) *podAPI {
@@ -66,7 +66,7 @@ func (a *podAPI) Ask(ctx context.Context, access setup.Access, pods []string) ([
 		if a.relay(pod) == nil {
 			opening.Go(func() {
 				if failures[i] = a.open(ctx, pod, list); failures[i] != nil {
-					_ = nodeapi.Sleep(ctx, time.Second) // so that a wait does not run kubectl without pause
+					_ = nodeapi.Sleep(ctx, time.Second) // so that a waiting caller does not run kubectl without a pause
 				}
 			})
 		}

@@ -35,15 +35,15 @@ type VolumeReport struct {
 	Data     recovery.Report `json:"data"`
 	Problem  string          `json:"problem,omitempty"`
 	DataDir  string          `json:"data_dir"`
-	Replaces []string        `json:"replaces"` // of the pod's settings
+	Replaces []string        `json:"replaces"` // HIGHWATER_REPLACES in the pod's settings
 	Level    int             `json:"max_feature_level"`
 	Now      time.Time       `json:"now"`
 }
 
 type podReport struct {
 	VolumeReport
-	running   bool   // it comes from the node's own pod
-	cluster   string // to which that had belonged just before
+	running   bool   // the report comes from the node's own pod, not from a worker
+	cluster   string // the node's cluster ID in the survey just before the report
 	clockSkew time.Duration
 }
 
@@ -55,7 +55,7 @@ func (k *Recovery) list(ctx context.Context) error {
 	return err
 }
 
-// listNodes includes those whose claims a scale-down has retained.
+// listNodes lists the StatefulSet's nodes, including each node whose claim a scale-down has retained.
 func (k *Recovery) listNodes(ctx context.Context) error {
 	if err := k.list(ctx); err != nil {
 		return err
@@ -77,7 +77,7 @@ func (k *Recovery) listNodes(ctx context.Context) error {
 	return nil
 }
 
-// ordinalOf reports whether a claim is a node's.
+// ordinalOf returns the ordinal of the node that owns a claim, and reports whether the claim is a node's.
 func (k *Recovery) ordinalOf(claim string) (int, bool) {
 	suffix, found := strings.CutPrefix(claim, kubectl.ClaimOf(k.request.Name+"-"))
 	i, err := strconv.ParseUint(suffix, 10, 16)
@@ -130,7 +130,7 @@ func (k *Recovery) observeSettled(ctx context.Context) error {
 // waits, because Kubernetes takes seconds to report that a container has started or exited.
 func (k *Recovery) Observe(ctx context.Context) error {
 	f, c := &k.facts, k.cluster
-	exited := map[string]bool{} // a container that starts after that has nothing in memory alone
+	exited := map[string]bool{} // the containers seen to have exited, which have no data only in memory if they restart
 	for end, told := time.Now().Add(min(podSettleTime, f.Wait)), false; ; told = true {
 		if err := cmp.Or(k.list(ctx), c.Survey(ctx)); err != nil {
 			return err
@@ -171,7 +171,8 @@ func isPermanent(err error) bool {
 	return errors.Is(err, kubectl.ErrForbidden) || errors.Is(err, kubectl.ErrOldImage)
 }
 
-// silenceError advises deleting no claim, because nothing is known about the pod's data.
+// silenceError returns the error for a running pod that cannot be asked. It does not advise deleting a claim, because
+// nothing is known about the pod's data.
 func (k *Recovery) silenceError(pod string, err error) error {
 	remedy := "Correct that. If its machine is lost, make sure that it stays off, and delete the Node " + k.found.Pods[pod].Machine
 	switch {
@@ -183,7 +184,7 @@ func (k *Recovery) silenceError(pod string, err error) error {
 	return fmt.Errorf("%s runs, and may have the only copy of the data in its memory, but cannot be asked: %w. %s", pod, err, remedy)
 }
 
-// InspectData ends with a survey that agrees with the reports about which nodes run.
+// InspectData reads every node's pod or volume. It ends with a survey that agrees with the reports about which nodes run.
 func (k *Recovery) InspectData(ctx context.Context) error {
 	f := &k.facts
 	k.reports = map[string]podReport{}
@@ -238,7 +239,7 @@ func (k *Recovery) inspectNode(ctx context.Context, n *lostquorum.Node) (err err
 		if output, err = k.api.Exec(ctx, n.ID, execTimeout, nil, "recover-volumes", "inspect"); err != nil {
 			return k.silenceError(n.ID, err)
 		}
-	case claim.Volume == "" || claim.Deleted: // no new pod can mount the latter, so it must count as having data
+	case claim.Volume == "" || claim.Deleted: // no new pod can mount a deleted claim, so its volume must count as having data
 		report.HasData = claim.Volume != ""
 		k.reports[n.ID] = report
 		return nil

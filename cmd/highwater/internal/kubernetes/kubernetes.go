@@ -42,7 +42,7 @@ type Namespace interface {
 type Request struct {
 	Name, Namespace string
 	Recovery        *lostquorum.Request
-	Wait            time.Duration // for each step
+	Wait            time.Duration // the time limit of each step
 	// RescueDir gets the state of the pods that have it only in memory. With Terminal, it has a default.
 	RescueDir string
 	Terminal  bool
@@ -54,11 +54,11 @@ type Pod struct{ Name, Machine, State string }
 // Recovery is a planned recovery of a StatefulSet, and a [lostquorum.Site].
 type Recovery struct {
 	Pods     []Pod
-	Lines    []lostquorum.Step // of the plan
+	Lines    []lostquorum.Step // the plan's steps, as they are printed
 	Warnings []string
 
 	request  Request
-	runID    string // of this run
+	runID    string // a random ID of this run
 	api      Namespace
 	cluster  *nodeapi.Cluster
 	close    func() // releases the nodes' API
@@ -66,13 +66,13 @@ type Recovery struct {
 	facts    lostquorum.Facts
 	plan     *lostquorum.Plan
 
-	set      kubectl.StatefulSet // as this run has last read or written it
-	replicas int                 // that it is to have
+	set      kubectl.StatefulSet // the StatefulSet, as this run last read or wrote it
+	replicas int                 // the number of replicas that the StatefulSet is to have
 	record   record
-	found    kubectl.Objects      // by the last listing
+	found    kubectl.Objects      // the result of the last listing
 	reports  map[string]podReport // by node ID
-	workers  []kubectl.Worker     // of this run, the oldest first
-	created  int                  // how many workers it has had
+	workers  []kubectl.Worker     // this run's workers, the oldest first
+	created  int                  // how many workers this run has created
 	// mountedOn has, by claim, the machine on which a worker of this run has last mounted it.
 	mountedOn map[string]string
 }
@@ -150,8 +150,8 @@ func (k *Recovery) describe() {
 // pods returns the nodes that the StatefulSet is to run. The others only have claims, which a scale-down has retained.
 func (k *Recovery) pods() []*lostquorum.Node { return k.facts.Nodes[:k.replicas] }
 
-// Execute starts the old pods again if it fails before it has changed any data. Even with an error, it returns the
-// sequences that it has left frozen.
+// Execute carries out the plan. If it fails before it has changed any data, it starts the old pods again. Even with an
+// error, it returns the sequences that it has left frozen.
 func (k *Recovery) Execute(ctx context.Context) (frozen []string, _ error) {
 	run := lostquorum.Run{ID: k.runID, Site: k, Cluster: k.cluster, Plan: k.plan, Progress: k.progress}
 	err := run.Execute(ctx)
@@ -184,7 +184,8 @@ func (k *Recovery) withState(ctx context.Context, err error) error {
 	return err
 }
 
-// Close deletes this run's workers. It waits a moment for that, so that a quota has room for the next run's.
+// Close deletes this run's workers. It waits a moment until they are gone, so that a quota has room for the next run's
+// workers.
 func (k *Recovery) Close() {
 	k.close()
 	names := workerNames(k.workers)

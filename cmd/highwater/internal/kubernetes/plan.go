@@ -11,7 +11,8 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/lostquorum"
 )
 
-// findRescued chooses where memory is saved. No other state needs a backup, because its volume keeps it.
+// findRescued chooses the directory for backups of the pods' memory, and lists the backups already there. No other state
+// needs a backup, because its volume keeps it.
 func (k *Recovery) findRescued() {
 	f := &k.facts
 	if len(f.InMemory()) == 0 && !k.hasRescued() {

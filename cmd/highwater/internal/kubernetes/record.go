@@ -26,13 +26,14 @@ const (
 // record is on the StatefulSet, so that one update changes it together with the number of replicas.
 type record struct {
 	Version int `json:"version"`
-	// Run is the latest to have begun. A lock could outlive its run, so the latest takes over, and the others fail.
+	// Run is the ID of the run that began last. A lock could outlive its run, so the latest run takes over, and the others
+	// fail.
 	Run string `json:"run"`
-	// Replicas is their number before a run has stopped the pods, or 0.
+	// Replicas is the number of replicas from before a run stopped the pods, or 0 if they are not stopped.
 	Replicas int `json:"replicas,omitzero"`
 	// RescueDir has the backups that the latest recovery has taken of the pods' memory.
 	RescueDir string `json:"rescue_dir,omitempty"`
-	// BackupCluster is that of the backup which the latest recovery restores.
+	// BackupCluster is the cluster ID in the backup that the latest recovery restores.
 	BackupCluster string             `json:"backup_cluster,omitempty"`
 	Lineage       lostquorum.Lineage `json:"lineage"`
 }
@@ -81,7 +82,7 @@ func (k *Recovery) readStatefulSet(ctx context.Context) (err error) {
 	return err
 }
 
-// TakeOver deletes the workers of other runs, which ends their commands.
+// TakeOver records this run as the latest. It then deletes the workers of other runs, which ends their commands.
 func (k *Recovery) TakeOver(ctx context.Context) error {
 	k.record.Run = k.runID
 	if err := k.StoreLineage(ctx); err != nil {
@@ -117,7 +118,7 @@ func (k *Recovery) StoreLineage(ctx context.Context) error {
 	return k.update(ctx, kubectl.Change{Replicas: k.set.Replicas})
 }
 
-// update adds the record to a change, and makes that only if nobody else has changed the record or the spec.
+// update adds the record to a change, and makes the change only if nobody else has changed the record or the spec.
 func (k *Recovery) update(ctx context.Context, change kubectl.Change) error {
 	k.record.Replicas = 0
 	if change.Replicas == 0 {
@@ -151,7 +152,8 @@ func (k *Recovery) replacedClusters() []string {
 	return slices.Compact(ids)
 }
 
-// markReplaced also keeps each pod with old data from starting, so it must wait until the old cluster is given up.
+// markReplaced writes the old clusters' IDs to the ConfigMap. No pod with old data can start afterwards, so the call must
+// wait until the old cluster is given up.
 func (k *Recovery) markReplaced(ctx context.Context) error {
 	ids := k.replacedClusters()
 	if len(ids) == 0 {

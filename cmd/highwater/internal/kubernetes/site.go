@@ -96,7 +96,8 @@ func (k *Recovery) scale(ctx context.Context, replicas int) error {
 	return nil
 }
 
-// runRecover leaves the data directory and the log store to the variables of the nodes' template.
+// runRecover runs highwater recover in a worker. The data directory and the log store come from the variables of the nodes'
+// template.
 func (k *Recovery) runRecover(ctx context.Context, id string, input []byte, flags ...string) (report recovery.Report, _ error) {
 	args := []string{"recover", "--json", "--node-id=" + id, "--pause"}
 	if !slices.ContainsFunc(flags, func(flag string) bool { return strings.HasPrefix(flag, "--token-floor=") }) {
@@ -117,7 +118,8 @@ func (k *Recovery) ReadData(ctx context.Context, id string) (recovery.Report, er
 	return k.runRecover(ctx, id, nil, "--dry-run")
 }
 
-// Rewrite names the old cluster at once, so that no sync can bring that back beside the new cluster.
+// Rewrite runs highwater recover on a node's volume. It then names the old cluster at once, so that no sync can bring the
+// old cluster back beside the new cluster.
 func (k *Recovery) Rewrite(ctx context.Context, id string, backup []byte, flags ...string) (recovery.Report, error) {
 	if reasons := k.whyNotStart(id); reasons != nil {
 		return recovery.Report{}, errors.New(reasons[0])
@@ -135,7 +137,8 @@ func (k *Recovery) Rewrite(ctx context.Context, id string, backup []byte, flags 
 	return done, err
 }
 
-// SetAside relies on the data directory's lock, which a node holds if a sync has just started it.
+// SetAside moves the nodes' files aside. It relies on the data directory's lock, which a node holds if a sync has just
+// started it.
 func (k *Recovery) SetAside(ctx context.Context, ids []string) error {
 	for _, id := range ids {
 		n := k.facts.Node(id)
@@ -150,7 +153,7 @@ func (k *Recovery) SetAside(ctx context.Context, ids []string) error {
 			k.progress(fmt.Sprintf("moved the data of %s to %s", n.ID, bytes.TrimSpace(output)))
 		}
 		n.HasData, n.Data = false, lostquorum.Data{}
-		if k.hasPod(n) && k.set.Replicas > 0 { // its next start can be minutes away
+		if k.hasPod(n) && k.set.Replicas > 0 { // the pod's next restart can be minutes away
 			if err := k.api.DeletePods(ctx, n.ID); err != nil {
 				return err
 			}
@@ -159,8 +162,8 @@ func (k *Recovery) SetAside(ctx context.Context, ids []string) error {
 	return nil
 }
 
-// StartNewCluster also waits for the one other pod that gets a vote during the pause, because a new voter would start
-// the finishing over.
+// StartNewCluster starts the pods, and waits until the new cluster serves. It also waits for the one other pod that gets a
+// vote during the pause, because the recovery would have to be finished again after a new voter joined.
 func (k *Recovery) StartNewCluster(ctx context.Context) error {
 	f, c := &k.facts, k.cluster
 	if reasons := k.whyNotStart(f.Lineage.Recovery.Survivor); reasons != nil {

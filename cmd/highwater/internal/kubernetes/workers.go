@@ -28,7 +28,7 @@ func workerNames(workers []kubectl.Worker) (names []string) {
 	return names
 }
 
-// otherWorkers returns those of other runs.
+// otherWorkers returns the names of the workers of other runs.
 func (k *Recovery) otherWorkers() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(k.found.Pods)), func(name string) bool {
 		return !k.found.Pods[name].Worker || slices.Contains(workerNames(k.workers), name)
@@ -121,7 +121,7 @@ func (k *Recovery) hasPod(n *lostquorum.Node) bool {
 	return exists
 }
 
-// deleteWorkers deletes this many of the oldest.
+// deleteWorkers deletes this run's count oldest workers.
 func (k *Recovery) deleteWorkers(ctx context.Context, count int) error {
 	err := k.deletePods(ctx, workerNames(k.workers[:count]))
 	if err == nil {
@@ -130,7 +130,7 @@ func (k *Recovery) deleteWorkers(ctx context.Context, count int) error {
 	return err
 }
 
-// deletePods waits until they are gone, and with them their commands and mounts.
+// deletePods deletes pods, and waits until they are gone, and with them their commands and mounts.
 func (k *Recovery) deletePods(ctx context.Context, names []string) error {
 	if len(names) == 0 {
 		return nil
@@ -162,7 +162,8 @@ func (k *Recovery) awaitDeletion(ctx context.Context, pods []string) error {
 		pods[slices.IndexFunc(pods, remains)])
 }
 
-// awaitObjects lists them until a condition holds, and reports whether it does. It outlasts a listing that fails.
+// awaitObjects lists the pods and claims until a condition holds, and reports whether it does. It retries a listing that
+// fails.
 func (k *Recovery) awaitObjects(ctx context.Context, condition func() bool) (bool, error) {
 	for end := time.Now().Add(k.facts.Wait); ; {
 		err := k.list(ctx)

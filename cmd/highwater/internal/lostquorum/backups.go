@@ -18,17 +18,18 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 )
 
-// rescuedTerm matches the name of a backup that a recovery has saved, if its term is known. The file does not record that.
+// rescuedTerm matches the name of a backup that a recovery has saved, if its term is known. The file does not record the
+// term.
 var rescuedTerm = regexp.MustCompile(`\.term(\d+)\.backup$`)
 
 // Backup is a file that has been verified.
 type Backup struct {
 	nodeapi.Backup
-	Node string // from which this run has saved it, or ""
+	Node string // the node from which this run has saved the backup, or ""
 
 	path    string
 	content []byte
-	term    uint64 // as for committedTerm, if a recovery has saved it
+	term    uint64 // the node's committedTerm, if a recovery has saved the backup
 }
 
 // ReadBackup verifies a file on this machine.
@@ -40,7 +41,7 @@ func ReadBackup(api nodeapi.API, path string) (*Backup, error) {
 	return VerifyBackup(api, path, content)
 }
 
-// VerifyBackup takes the path only for messages.
+// VerifyBackup verifies the content of a backup. The path is only for messages.
 func VerifyBackup(api nodeapi.API, path string, content []byte) (*Backup, error) {
 	b, err := api.InspectBackup(content)
 	if err != nil {
@@ -55,7 +56,7 @@ func (b *Backup) Checksum() string { return fmt.Sprintf("%x", sha256.Sum256(b.co
 // ListRescued finds the intact backups that an interrupted run has saved.
 func (f *Facts) ListRescued(api nodeapi.API) {
 	record, dir := f.Lineage.Recovery, f.RescueDir
-	entries, _ := os.ReadDir(dir) // without them, the run asks for another source
+	entries, _ := os.ReadDir(dir) // without the backups, the run asks for another source
 	for _, entry := range entries {
 		if !record.IsRepeatable() || !strings.HasPrefix(entry.Name(), record.ID) {
 			continue
@@ -69,7 +70,7 @@ func (f *Facts) ListRescued(api nodeapi.API) {
 	}
 }
 
-// rescue saves the state of each running node. It fails only for one that has no other copy.
+// rescue saves the state of each running node. It fails only if it cannot save a node whose state has no other copy.
 func (r *Run) rescue(ctx context.Context) error {
 	f := r.Site.Facts()
 	for _, endpoint := range r.Cluster.Nodes {

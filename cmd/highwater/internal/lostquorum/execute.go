@@ -14,7 +14,7 @@ import (
 
 // Run carries out a plan.
 type Run struct {
-	ID       string // random, and becomes that of the recovery which the run begins
+	ID       string // a random ID, which also identifies a recovery that the run begins
 	Site     Site
 	Cluster  *nodeapi.Cluster
 	Plan     *Plan
@@ -26,7 +26,7 @@ type Run struct {
 	Frozen []string
 }
 
-// Execute stops at the first failure.
+// Execute takes the recovery's steps in order, and stops at the first failure.
 func (r *Run) Execute(ctx context.Context) error {
 	steps := []func(context.Context) error{r.checkStillDown, r.Site.TakeOver}
 	if r.Plan.Begins() {
@@ -61,8 +61,8 @@ func (r *Run) checkStillDown(ctx context.Context) error {
 	return nil
 }
 
-// begin keeps a plain run from starting a node. It keeps the record of an attempt that has started nothing, because that
-// may have rewritten a node's data, or saved a backup.
+// begin records the recovery, which keeps a run without --recover from starting a node. It keeps the record of an attempt
+// that has started nothing, because that attempt may have rewritten a node's data, or saved a backup.
 func (r *Run) begin(ctx context.Context) error {
 	f := r.Site.Facts()
 	if f.newClusterMayHaveRun() {

@@ -74,7 +74,8 @@ func StaysPaused(err error) error {
 	return fmt.Errorf("the new cluster stays paused: %s", strings.TrimSuffix(errtext.Explain(err)+"; "+hint.Of(err), "; "))
 }
 
-// resume listens first, because a restart can resume a node once the site has prepared that.
+// resume resumes the new cluster. It first listens for applications that start a sequence, because after Site.PrepareResume
+// a restart can resume a node.
 func (r *Run) resume(ctx context.Context) error {
 	c := r.Cluster
 	if !c.Grants() {

@@ -27,7 +27,7 @@ func AwaitLossOfLeader(ctx context.Context, site Site, c *nodeapi.Cluster) error
 	if limit := min(SettleTime, f.Wait); works() {
 		gone, err := c.Await(ctx, limit, func() bool { return !works() })
 		if gone {
-			_, err = c.Await(ctx, limit, works) // it may have been an election
+			_, err = c.Await(ctx, limit, works) // the loss of the leader may have been only an election
 		}
 		if err != nil {
 			return err

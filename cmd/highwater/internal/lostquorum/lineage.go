@@ -8,15 +8,17 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Lineage is what a recovery must know about the past. The directory has it, and so has each machine that took part in
-// a recovery, in case the directory is not stored again. On Kubernetes, the StatefulSet has it. It holds no secret.
+// Lineage is what a recovery must know about the past. The cluster's directory stores it, and so does each machine that took
+// part in a recovery, in case the directory is not stored again. On Kubernetes, the StatefulSet stores it. It holds no
+// secret.
 type Lineage struct {
 	Version int `json:"version"`
 	// Serial rises with each change of Recovery, so the newest copy has the highest.
 	Serial int `json:"serial"`
 	// Clusters are the IDs that the cluster has had.
 	Clusters []string `json:"clusters"`
-	// Starts are those with which a recovery may last have resumed each sequence, so their values may have been issued.
+	// Starts has the start with which a recovery may last have resumed each sequence. Values from that start on may have
+	// been issued.
 	Starts map[string]lease.Token `json:"starts,omitempty"`
 	// Abandoned are the addresses that nodes have left during an unfinished recovery, which the directory has forgotten.
 	Abandoned []GivenUp `json:"abandoned,omitempty"`
@@ -31,20 +33,20 @@ type GivenUp struct {
 	Cluster string `json:"cluster"`
 }
 
-// Host omits the port.
+// Host returns the machine's host, without the port.
 func (g GivenUp) Host() string {
 	host, _, _ := net.SplitHostPort(g.Cluster)
 	return host
 }
 
-// AddCluster ignores an empty or known ID.
+// AddCluster adds an ID to Clusters, unless it is empty or already there.
 func (h *Lineage) AddCluster(id string) {
 	if id != "" && !slices.Contains(h.Clusters, id) {
 		h.Clusters = append(h.Clusters, id)
 	}
 }
 
-// Made reports whether the latest recovery has made a cluster.
+// Made reports whether the latest recovery has made the cluster with this ID.
 func (h *Lineage) Made(id string) bool {
 	r := h.Recovery
 	return id != "" && r.Phase >= Started && (id == r.NewCluster || r.NewCluster == "" && !slices.Contains(h.Clusters, id))

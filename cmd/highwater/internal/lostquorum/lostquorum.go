@@ -19,12 +19,12 @@ import (
 // Request is the flags that both commands have.
 type Request struct {
 	Survivor   string
-	FromBackup string // which the site reads into Facts.Backup
+	FromBackup string // the backup's name; the site reads it into Facts.Backup
 
 	WithoutBackup, DiscardData bool
 
-	Force      bool        // for highwater recover
-	TokenFloor lease.Token // or 0
+	Force      bool        // passes --force to highwater recover
+	TokenFloor lease.Token // 0 without --token-floor
 	Starts     []recovery.Start
 	// Marks reads the guards. trust is how to verify the nodes, for a guard that is a proxy.
 	Marks func(ctx context.Context, trust func() (*tls.Config, error)) ([]recovery.GuardMark, error)
@@ -39,7 +39,7 @@ type Request struct {
 type Site interface {
 	// Facts returns what the site has last observed, with the effects of its own steps since.
 	Facts() *Facts
-	// Observe renews the facts about what runs. InspectData also renews those about each node's data.
+	// Observe renews the facts about what runs. InspectData also renews the facts about each node's data.
 	Observe(context.Context) error
 	InspectData(context.Context) error
 	// WhyNotReady returns why the site's nodes cannot all be stopped and cleared, according to the facts.
@@ -67,23 +67,23 @@ type Site interface {
 // Facts are everything on which a plan depends.
 type Facts struct {
 	*Request
-	Wait    time.Duration // for each step
+	Wait    time.Duration // the time limit of each step
 	Now     time.Time
 	Lineage *Lineage
 	Words   Words
 
 	Cluster nodeapi.State
-	Nodes   []*Node // of the new cluster
-	Leaving []*Node // which must not have a leader either
+	Nodes   []*Node // the nodes of the new cluster
+	Leaving []*Node // the nodes being removed, which must not have a leader either
 	// Founders is nil if the site cannot pause empty nodes. Even a cluster without a backup is then written to one node.
 	Founders *Founders
 
 	GuardMarks []recovery.GuardMark
-	Backup     *Backup   // of Request.FromBackup
-	Rescued    []*Backup // that the unfinished recovery has saved
+	Backup     *Backup   // the backup that Request.FromBackup names
+	Rescued    []*Backup // the backups that the unfinished recovery has saved
 	// RescueDir gets the backups of running nodes. If it is empty, no backup is taken.
 	RescueDir string
-	// NamedClusters are earlier IDs of the cluster that the user has named, in addition to those of the lineage.
+	// NamedClusters are earlier IDs of the cluster that the user has named, in addition to the IDs in the lineage.
 	NamedClusters []string
 }
 
@@ -97,11 +97,11 @@ type Node struct {
 	// HoldsLog means that the process has a cluster's log open, even if the files have disappeared.
 	HoldsLog bool
 
-	HasData bool // in DataDir
+	HasData bool // DataDir contains a node's data
 	Data    Data
 	DataDir string
 	Level   int           // the highest feature level that its binary supports
-	Skew    time.Duration // of its clock against the user's
+	Skew    time.Duration // how far the node's clock is ahead of the user's
 }
 
 // Data is what a node has of a cluster's state. FoundCluster is empty if it has no state, or if that cannot be read.

@@ -17,7 +17,8 @@ type Plan struct {
 // Begins reports whether the run makes a new cluster.
 func (p *Plan) Begins() bool { return p.Source != "" }
 
-// Plan requires that the cluster is down, and that every node is usable or lost.
+// Plan returns the recovery's plan, and any reasons to refuse it. The caller must have checked that the cluster is down, and
+// that every node is usable or lost.
 func (f *Facts) Plan() (_ *Plan, refused []string) {
 	if f.Continues() {
 		return &Plan{Cleared: IDsOf(f.Where(f.hasOldData))}, slices.Concat(f.whyNotContinue(), f.WhyStartsRepeat())
@@ -26,7 +27,7 @@ func (f *Facts) Plan() (_ *Plan, refused []string) {
 	return &Plan{Source: f.Source(), Cleared: IDsOf(usable(f.Nodes))}, refused
 }
 
-// Warnings are those of the plan.
+// Warnings returns the plan's warnings.
 func (f *Facts) Warnings() []string {
 	if f.Continues() && f.Lineage.Recovery.Phase == Finished {
 		return []string{"an earlier run has finished the recovery, and that cluster works, so nothing is recovered or restored again"}

@@ -5,7 +5,7 @@ import (
 	"encoding/json/v2"
 )
 
-// Phase is how far a recovery may have got. Each includes those before it.
+// Phase is how far a recovery may have got. Each phase includes the earlier phases.
 type Phase int
 
 const (
@@ -30,9 +30,9 @@ type Record struct {
 	Source Source
 	// Backup is the SHA-256 of the file that was restored.
 	Backup string
-	// Survivor has the new cluster's first data. It is empty if founders form the cluster.
+	// Survivor is the node that has the new cluster's first data. It is empty if founders form the cluster.
 	Survivor string
-	// NewCluster is the ID, which founders have only once they have formed the cluster.
+	// NewCluster is the new cluster's ID. With founders, it is empty until they have formed the cluster.
 	NewCluster string
 	// Flags has the request's flags that were carried out, and each givenStart.
 	Flags []string
@@ -104,6 +104,6 @@ const (
 	FromNothing Source = "none"
 )
 
-// isNewest reports whether the source is chosen for being newer than the other such kind. That is certain only once the
-// nodes are stopped.
+// isNewest reports whether the source is a survivor's disk or a node's memory, of which a recovery chooses the newer. Which
+// is newer is certain only once the nodes are stopped.
 func (s Source) isNewest() bool { return s == FromSurvivor || s == FromMemory }

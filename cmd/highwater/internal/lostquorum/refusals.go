@@ -114,7 +114,7 @@ func (f *Facts) whyNotContinue() (all []string) {
 	return all
 }
 
-// flags returns those of the request that say where tokens and sequences continue.
+// flags returns the request's flags that say where tokens and sequences continue.
 func (f *Facts) flags() (flags []string) {
 	for _, g := range f.GuardMarks {
 		flags = append(flags, "--guard "+g.Target)
@@ -130,7 +130,7 @@ func (f *Facts) flags() (flags []string) {
 
 func flagOf(s recovery.Start) string { return fmt.Sprintf("--sequence %s=%d", s.Name, s.Value) }
 
-// missingFlags returns those of the request that the latest recovery has not carried out.
+// missingFlags returns the request's flags that the latest recovery has not carried out.
 func (f *Facts) missingFlags() (missing []string) {
 	for _, flag := range f.flags() {
 		if !slices.Contains(f.Lineage.Recovery.Flags, flag) {

@@ -15,7 +15,7 @@ func (f *Facts) Where(condition func(*Node) bool) []*Node {
 	return slices.DeleteFunc(slices.Clone(f.Nodes), func(n *Node) bool { return !condition(n) })
 }
 
-// Node returns nil if there is no such node.
+// Node returns the node with this ID, or nil.
 func (f *Facts) Node(id string) *Node {
 	if i := slices.Index(IDsOf(f.Nodes), id); i >= 0 {
 		return f.Nodes[i]
@@ -27,7 +27,7 @@ func usable(nodes []*Node) []*Node {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n *Node) bool { return n.Unusable })
 }
 
-// IDsOf returns nil for no nodes.
+// IDsOf returns the nodes' IDs, or nil for no nodes.
 func IDsOf(nodes []*Node) (ids []string) {
 	for _, n := range nodes {
 		ids = append(ids, n.ID)
@@ -35,8 +35,8 @@ func IDsOf(nodes []*Node) (ids []string) {
 	return ids
 }
 
-// Leading returns the nodes that know a leader. One does not count if it would be lost at the next restart, because
-// the files of a majority have disappeared.
+// Leading returns the nodes that know a leader. A node does not count if its cluster would be lost at the next restart,
+// because the files of a majority have disappeared.
 func (f *Facts) Leading() (ids []string) {
 	for _, id := range slices.Sorted(maps.Keys(f.Cluster.Views)) {
 		if view := f.Cluster.Views[id]; view.Leader != "" && !recovery.IsMajority(nodeapi.LostTheirFiles(view), nodeapi.VotersOf(view)) {
@@ -56,7 +56,7 @@ func (f *Facts) WorkingNode() string {
 	return ""
 }
 
-// NewCluster returns what the nodes of the cluster that the latest recovery has made say.
+// NewCluster returns the state that is reported by the nodes of the cluster that the latest recovery has made.
 func (f *Facts) NewCluster() nodeapi.State {
 	views := slices.SortedFunc(maps.Values(f.Cluster.Views), func(a, b wire.Cluster) int { return cmp.Compare(a.Node, b.Node) })
 	return nodeapi.NewState(slices.DeleteFunc(views, func(v wire.Cluster) bool { return !f.Lineage.Made(v.ClusterID) })...)
@@ -130,8 +130,8 @@ func (f *Facts) InMemory() []*Node {
 	return f.Where(func(n *Node) bool { return n.Data.InMemory })
 }
 
-// committedTerm returns a term in which a node without files has seen entries commit, or 0. A log that ends in an
-// earlier term lacks those, however long it is.
+// committedTerm returns a term in which a node without files has seen entries commit, or 0. A log that ends in an earlier
+// term lacks those entries, however long it is.
 func (f *Facts) committedTerm(n *Node) uint64 {
 	if view := f.Cluster.Views[n.ID]; n.Data.InMemory && view.Leader != "" {
 		return view.Term
@@ -155,7 +155,7 @@ func (f *Facts) prefersADisk() bool {
 	return len(survivors) > 0 && (slices.ContainsFunc(survivors, isChosen) || !f.memoryIsNewerThan(survivors[0].Data))
 }
 
-// Source returns "" if the user must name one.
+// Source returns where the new cluster gets its state, or "" if the user must name a source.
 func (f *Facts) Source() Source {
 	switch {
 	case f.Backup != nil:

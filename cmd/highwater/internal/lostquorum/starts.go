@@ -13,7 +13,8 @@ import (
 // Once a node has the new cluster's data, the user can finish the recovery by hand, with the starts that the command was
 // given. So the record keeps those starts, and a later recovery refuses them.
 
-// givenStart begins such a start, as NAME=START, in Record.Flags. v0.18.0 would call a record with a new field corrupt.
+// givenStart is the prefix of an entry in Record.Flags that holds a given start, as NAME=START. The starts have no field of
+// their own, because v0.18.0 would call a record with a new field corrupt.
 const givenStart = "given "
 
 func (r Record) givenStarts() map[string]lease.Token {
@@ -28,7 +29,8 @@ func (r Record) givenStarts() map[string]lease.Token {
 	return starts
 }
 
-// give replaces an earlier start of the same sequence, so that the user can correct a mistake while the cluster is paused.
+// give records the starts. Each replaces an earlier start of the same sequence, so that the user can correct a mistake while
+// the cluster is paused.
 func (r *Record) give(starts []recovery.Start) {
 	for _, s := range starts {
 		prefix := givenStart + s.Name + "="
@@ -48,8 +50,8 @@ func (h *Lineage) UsedStarts() map[string]lease.Token {
 	return starts
 }
 
-// newClusterMayHaveRun also covers a run that was interrupted after it had rewritten a node's data, which someone has then
-// started and resumed by hand.
+// newClusterMayHaveRun reports whether the latest recovery's cluster may have run. It also covers a run that was interrupted
+// after it had rewritten a node's data, which someone has then started and resumed by hand.
 func (f *Facts) newClusterMayHaveRun() bool {
 	isResumed := func(n *Node) bool {
 		return n.Data.FoundCluster != "" && !slices.Contains(f.Lineage.Clusters, n.Data.FoundCluster) && !n.Data.Paused

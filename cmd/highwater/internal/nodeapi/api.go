@@ -45,7 +45,7 @@ type Backup struct {
 	TakenAt   time.Time
 	Index     uint64
 	LastToken lease.Token
-	Level     int // the feature level that restoring it needs
+	Level     int // the feature level that restoring the backup needs
 }
 
 // HTTP is the API of real nodes.
@@ -97,7 +97,8 @@ func (HTTP) Responding(ctx context.Context, access setup.Access, addresses []str
 	return slices.DeleteFunc(open, func(address string) bool { return address == "" }), isNode
 }
 
-// BackUp tries the API keys until one is accepted, because the node has not got the directory's yet.
+// BackUp writes a node's own state. It tries the API keys until one is accepted, because the node does not have the
+// directory's new keys yet.
 func (a HTTP) BackUp(ctx context.Context, access setup.Access, url string, to io.Writer) error {
 	for ; ; access.APIKeys = access.APIKeys[1:] {
 		c, _, err := a.NewClient(access, []string{url})

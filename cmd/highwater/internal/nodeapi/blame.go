@@ -8,7 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/quorum"
 )
 
-// otherVoters returns the IDs of the voters besides one.
+// otherVoters returns the IDs of the voters other than id.
 func (c State) otherVoters(id string) (ids []string) {
 	for _, n := range c.Current.Nodes {
 		if n.ID != id && n.Role != wire.RoleNonvoter {
@@ -35,10 +35,10 @@ func (c *Cluster) IsToBlame(id string) bool {
 	}
 	others := c.otherVoters(id)
 	responding := slices.DeleteFunc(slices.Clone(others), func(id string) bool { return c.Views[id].ClusterID == "" })
-	return c.HasLeader() || len(responding)+1 >= quorum.Of(len(others)+1) // then a quorum was within its reach
+	return c.HasLeader() || len(responding)+1 >= quorum.Of(len(others)+1) // a quorum was within the node's reach
 }
 
-// OthersDown names the nodes besides one that do not serve.
+// OthersDown names the nodes other than id that do not serve.
 func (c *Cluster) OthersDown(id string) string {
 	var down []string
 	for _, n := range c.Nodes {

@@ -26,7 +26,7 @@ type Cluster struct {
 	API    API
 	Nodes  []Endpoint
 	Access setup.Access
-	Errors map[string]error // of the nodes that gave no view, by their IDs
+	Errors map[string]error // why each node gave no view, by node ID
 }
 
 // AddKey adds an API key to try after the others.
@@ -76,8 +76,8 @@ func (c *Cluster) Await(ctx context.Context, limit time.Duration, condition func
 	}
 }
 
-// URLs returns those of the nodes that serve first, so that no request waits for a lost machine. With strangers, it adds
-// the members that are not in the directory.
+// URLs returns the nodes' URLs. The nodes that serve come first, so that no request waits for a lost machine. With
+// strangers, it adds the members that are not in the directory.
 func (c *Cluster) URLs(strangers bool) []string {
 	var serving, others []string
 	for _, n := range c.Nodes {
@@ -95,7 +95,7 @@ func (c *Cluster) URLs(strangers bool) []string {
 	return append(serving, others...)
 }
 
-// AwaitHealthy returns why the cluster still cannot spare a node after that time.
+// AwaitHealthy waits until the cluster can spare a node. If it still cannot after limit, the error says why.
 func (c *Cluster) AwaitHealthy(ctx context.Context, limit time.Duration) error {
 	for end := time.Now().Add(limit); ; {
 		err := c.CheckHealth(ctx)
@@ -116,9 +116,9 @@ func (c *Cluster) CheckHealth(ctx context.Context) error {
 	return err
 }
 
-// Remove succeeds if the node is no member afterwards. It retries, because the cluster may still be settling from the
-// previous change, and because a leader that removes itself may not report its success. Before each attempt, it
-// calls permitted, and returns any error of that.
+// Remove removes a member, and succeeds if the node is no member afterwards. It retries, because the cluster may still be
+// settling from the previous change, and because a leader that removes itself may not report its success. Before each
+// attempt, it calls permitted, and stops if that returns an error.
 func (c *Cluster) Remove(ctx context.Context, id string, permitted func() error) error {
 	const attempts, pause = 4, 2 * time.Second
 	gone := func() bool { return c.HasLeader() && !c.IsMember(id) }
@@ -139,7 +139,7 @@ func (c *Cluster) Remove(ctx context.Context, id string, permitted func() error)
 	}
 }
 
-// Sleep returns an error if ctx ends first.
+// Sleep waits for d, and returns an error if ctx ends first.
 func Sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):

@@ -12,8 +12,8 @@ import (
 
 // State is what the nodes' APIs say.
 type State struct {
-	Views map[string]wire.Cluster // by the node that gave each
-	// Failures are why the others gave none, by their IDs.
+	Views map[string]wire.Cluster // each node's own view, by node ID
+	// Failures says why each of the other nodes gave no view, by node ID.
 	Failures map[string]string
 	// Current is the most recent view of a node that belongs to a cluster, or zero.
 	Current wire.Cluster
@@ -43,7 +43,7 @@ func (c State) IsSplit() bool {
 	return false
 }
 
-// Member returns a zero value if there is none with that ID.
+// Member returns the member with this ID, or a zero value.
 func (c State) Member(id string) wire.Node {
 	for _, n := range c.Current.Nodes {
 		if n.ID == id {
@@ -74,7 +74,7 @@ func (c State) OtherVersion(id, expected string) string {
 	return ""
 }
 
-// Paused returns the nodes that say so themselves.
+// Paused returns the nodes that report themselves as paused.
 func (c State) Paused() (ids []string) {
 	for _, id := range slices.Sorted(maps.Keys(c.Views)) {
 		if slices.ContainsFunc(c.Views[id].Nodes, func(n wire.Node) bool { return n.ID == id && n.Paused }) {

@@ -27,7 +27,8 @@ func ReadFacts(ctx context.Context, c *client.Client) (facts Facts, err error) {
 	return facts, nil
 }
 
-// CarryOut can stop at any point: its first step is atomic, and leaves each sequence that needs a start frozen.
+// CarryOut applies a plan. It can be interrupted at any point: its first step is atomic, and leaves each sequence that needs
+// a start frozen.
 func CarryOut(ctx context.Context, c *client.Client, p *Plan) error {
 	bounded, err := raisePlannedFloor(ctx, c, p)
 	if err != nil {
@@ -50,7 +51,8 @@ func CarryOut(ctx context.Context, c *client.Client, p *Plan) error {
 	return nil
 }
 
-// raisePlannedFloor reports whether the same step has made the cluster refuse any start below the plan's.
+// raisePlannedFloor raises the floor if the plan says so. It reports whether the same step has made the cluster refuse any
+// start below the plan's.
 func raisePlannedFloor(ctx context.Context, c *client.Client, p *Plan) (bounded bool, _ error) {
 	if !p.RaisesFloor {
 		return false, nil

@@ -16,7 +16,7 @@ func (r Cluster) Listen(ctx context.Context, views []survey.View) error {
 	return err
 }
 
-// listen also returns the members that could not be asked.
+// listen is Listen, and also returns the members that could not be asked.
 func (r Cluster) listen(ctx context.Context, views []survey.View) (unasked []string, _ error) {
 	pause := r.pauseOf(ctx, views)
 	if pause.Listening > 0 && len(pause.RefusedStarts) == 0 {

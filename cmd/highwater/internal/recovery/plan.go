@@ -14,10 +14,11 @@ import (
 // LargeToken is the first number of 15 digits, which every automatic floor has.
 const LargeToken lease.Token = 1e14
 
-// ChooseStart follows each error that names the lowest start that the cluster accepts, which is no safe one.
+// ChooseStart follows each error that names the lowest start that the cluster accepts, because that start is not necessarily
+// safe.
 const ChooseStart = "choose a start above the highest value in your own data, because the cluster may have forgotten values"
 
-// margin is added to the highest known number, for those that were issued but reached no guard.
+// margin is added to the highest known number, to cover numbers that were issued but reached no guard.
 const margin = 100_000
 
 // Facts is what finish-recovery has read.
@@ -43,9 +44,9 @@ type GuardMark struct {
 // Plan is what finish-recovery does, and its JSON output.
 type Plan struct {
 	DryRun    bool        `json:"dry_run"`
-	LastToken lease.Token `json:"last_token"` // before the command
+	LastToken lease.Token `json:"last_token"` // the last token before the command
 	Guards    []GuardMark `json:"guards"`
-	// RaisesFloor is false if an earlier run has done that. The same step stops renewals and freezes sequences.
+	// RaisesFloor is false if an earlier run has raised the floor. The same step stops renewals and freezes sequences.
 	RaisesFloor bool        `json:"raises_floor"`
 	Floor       lease.Token `json:"floor"`
 	FloorReason string      `json:"floor_reason,omitzero"`
@@ -57,12 +58,12 @@ type Plan struct {
 	// Unchecked has the sequences without an explicit start or --sequence, if the floor may be below their values.
 	Unchecked  []string `json:"unchecked_sequences"`
 	CannotKnow []string `json:"cannot_know"`
-	// RefusedStarts and UnknownSequences have those of [lease.Pause] that --sequence does not name.
+	// RefusedStarts and UnknownSequences have the sequences in [lease.Pause] that --sequence does not name.
 	RefusedStarts    []string `json:"refused_starts"`
 	UnknownSequences []string `json:"unknown_sequences"`
 	// Overflowed has the nodes that could not record every refused start.
 	Overflowed []string `json:"overflowed_nodes,omitempty"`
-	// Unprotected has those of NeedStart that an application's own first start would unfreeze.
+	// Unprotected has the sequences in NeedStart that an application's own first start would unfreeze.
 	Unprotected []string `json:"-"`
 }
 
@@ -70,8 +71,8 @@ type Plan struct {
 type Sequence struct {
 	Name   string      `json:"name"`
 	Action Action      `json:"action"`
-	Last   lease.Token `json:"last,omitzero"`  // as far as the cluster remembers
-	Start  lease.Token `json:"start,omitzero"` // its next value
+	Last   lease.Token `json:"last,omitzero"`  // the last value, as far as the cluster remembers
+	Start  lease.Token `json:"start,omitzero"` // the sequence's next value
 }
 
 // Action says how a sequence continues.
@@ -79,11 +80,11 @@ type Action string
 
 // The actions.
 const (
-	ActionFollow Action = "above-floor" // it has no explicit start
+	ActionFollow Action = "above-floor" // the sequence has no explicit start
 	ActionFreeze Action = "freeze"
 	ActionStart  Action = "start"
-	ActionCreate Action = "create" // the cluster does not know it
-	ActionKeep   Action = "keep"   // it has been started since an earlier run
+	ActionCreate Action = "create" // the cluster does not know the sequence
+	ActionKeep   Action = "keep"   // the sequence has been started since an earlier run
 )
 
 // Starts reports whether the plan gives the sequence a start.

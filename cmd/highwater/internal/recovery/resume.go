@@ -14,8 +14,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// A load balancer chooses a node for each connection or request. Even if it chooses at random among nine, these many
-// attempts almost always show a second node, and then reach all.
+// A load balancer chooses a node for each connection or request. Even if it chooses at random among nine, this many attempts
+// almost always show a second node, and then reach all.
 const (
 	balancerProbes   = 20
 	balancerAttempts = 150
@@ -150,8 +150,8 @@ func (r Cluster) resumeAt(ctx context.Context, d survey.Destination) (wire.Resum
 	return c.ResumeNode(ctx)
 }
 
-// findStillPaused sets done.StillPaused, and returns the members. A node polls the others only once a second, so it may
-// not know that an earlier command has resumed one. This waits for polls that are newer than began.
+// findStillPaused sets done.StillPaused, and returns the members. A node polls the others only once a second, so it may not
+// know that an earlier command has resumed another node. This waits for polls that are newer than began.
 func (r Cluster) findStillPaused(ctx context.Context, reached []survey.Destination, began time.Time, done *Resumption) []wire.Node {
 	ctx, cancel := context.WithTimeout(ctx, survey.Timeout)
 	defer cancel()

@@ -38,7 +38,7 @@ func (r Cluster) FindRisk(ctx context.Context, views []survey.View) Risk {
 		switch {
 		case err == nil:
 			return risk
-		case errors.Is(err, &lease.Error{Code: lease.CodeForbidden}): // so is resuming
+		case errors.Is(err, &lease.Error{Code: lease.CodeForbidden}): // the API key may not resume a node either
 			return Risk{}
 		case errors.Is(err, &lease.Error{Code: lease.CodeRefused}) && !pausedWhileOneIsDown(v):
 			return Risk{}

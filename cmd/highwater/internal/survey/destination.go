@@ -15,7 +15,7 @@ import (
 	"github.com/highwater/highwater/client"
 )
 
-// Destination is where a command that must reach every node finds one: an endpoint, or one address of its name.
+// Destination is where a command that must reach every node finds a node: an endpoint, or one address of its name.
 type Destination struct {
 	Endpoint string `json:"endpoint"`
 	Address  string `json:"address,omitempty"` // set only if the name stands for several machines

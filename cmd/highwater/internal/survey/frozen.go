@@ -15,8 +15,8 @@ type FrozenSequences struct {
 	Failure string `json:"frozen_sequences_error,omitzero"`
 }
 
-// FindFrozen asks the first endpoint that is healthy. It asks none if there is none or there are two clusters, and it
-// reports nothing to an API key that may not list all sequences.
+// FindFrozen lists the frozen sequences, by asking the first healthy endpoint. It asks nobody if no endpoint is healthy or
+// the endpoints belong to several clusters. It reports nothing to an API key that may not list all sequences.
 func (e Endpoints) FindFrozen(ctx context.Context, views []View) (found FrozenSequences) {
 	at := slices.IndexFunc(views, View.Serves)
 	if at < 0 || len(ByCluster(views)) > 1 {

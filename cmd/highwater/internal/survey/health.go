@@ -15,7 +15,7 @@ import (
 // The states that health --cluster reports.
 const (
 	Healthy     = "healthy"
-	Full        = "full" // but otherwise healthy, so that a node may restart with more memory
+	Full        = "full" // the cluster is full but otherwise healthy, so a node may restart with more memory
 	Degraded    = "degraded"
 	Unavailable = "unavailable"
 )

@@ -38,9 +38,9 @@ func splitBrain(views []View) (causes []string) {
 	return causes
 }
 
-// unreachableVoters returns a cause for each voter that is healthy to its peers, but whose API this caller cannot use.
-// A failed endpoint alone is no cause, because its machine may have been removed. Without one, no voter is tried, because
-// a load balancer may be the only way to them.
+// unreachableVoters returns a cause for each voter that is healthy to its peers, but whose API this caller cannot use. A
+// failed endpoint alone is no cause, because its machine may have been removed. If no endpoint has failed, no voter is
+// tried, because a load balancer may be the only way to them.
 func unreachableVoters(ctx context.Context, nodes Endpoints, seen wire.Cluster, views []View) []string {
 	failed := slices.DeleteFunc(slices.Clone(views), func(v View) bool { return v.Err == nil || InUnusableFamily(v, views) })
 	if len(failed) == 0 {
@@ -89,7 +89,8 @@ func tryVoter(ctx context.Context, nodes Endpoints, address string, failed []Vie
 	return probe(ctx, nodes, &url.URL{Scheme: scheme, Host: address, Path: "/readyz"})
 }
 
-// probe sends no API key, because the user did not choose the address. Package client would find one in the environment.
+// probe requests a URL without an API key, because the user did not choose the address. Package client would find a key in
+// the environment.
 func probe(ctx context.Context, nodes Endpoints, u *url.URL) error {
 	config, err := nodes.Config()
 	if err != nil {

@@ -16,7 +16,7 @@ type View struct {
 	Destination
 	Cluster     *wire.Cluster // nil if Err is set
 	Err         error
-	Certificate *x509.Certificate // that the destination served; nil without a successful TLS handshake
+	Certificate *x509.Certificate // the certificate that the destination served; nil without a successful TLS handshake
 }
 
 // MarshalJSON writes a view as highwater status --json shows it.
@@ -78,11 +78,11 @@ func ServingFirst(views []View) []View {
 
 // How far a node's list of members can be trusted, in rising order.
 const (
-	RankEmpty      = iota // it waits to join, or for its first snapshot
-	RankInitial           // it has no cluster, and lists its --initial-cluster
-	RankLeaderless        // it may be cut off
-	RankJoining           // it has not replayed the log up to its own entry
-	RankBehind            // it is a member, but unhealthy
+	RankEmpty      = iota // the node waits to join, or for its first snapshot
+	RankInitial           // the node has no cluster, and lists its --initial-cluster
+	RankLeaderless        // the node may be cut off
+	RankJoining           // the node has not replayed the log up to its own entry
+	RankBehind            // the node is a member, but unhealthy
 	RankCurrent
 )
 

@@ -11,13 +11,14 @@ import (
 	"github.com/highwater/highwater/internal/textfile"
 )
 
-// Version is that of every record which this release writes.
+// Version is the format version of every record that this release writes.
 const Version = 1
 
-// ErrNewer follows the name of a record, as all errors of [Decode] do.
+// ErrNewer means that a record's version is above [Version]. Its text follows the name of the record, as that of every error
+// of [Decode] does.
 var ErrNewer = errors.New("was written by a newer release of highwater")
 
-// Decode rejects a field that R lacks.
+// Decode parses a record. It rejects another version, and any field that R lacks.
 func Decode[R any](content []byte) (*R, error) {
 	text, err := textfile.Decode(content) // Git may have converted the line endings
 	if err != nil {
