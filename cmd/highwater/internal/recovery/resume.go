@@ -93,8 +93,8 @@ func (r Cluster) ResumeIfSafe(ctx context.Context, plan *Plan) (done Resumption,
 
 // Resume listens, resumes the nodes of views, which were requested at began, and records the result in done.
 //
-// During a recovery, the endpoints and the addresses of their names still include the lost machines. So one that does
-// not respond is no failure if every member is known to be resumed, or if another address of its name responds.
+// During a recovery, the endpoints and the addresses of their names still include the lost machines. So an endpoint that
+// does not respond is no failure if every member is known to be resumed, or if another address of its name responds.
 func (r Cluster) Resume(ctx context.Context, views []survey.View, began time.Time, done *Resumption) (err error) {
 	if done.Unasked, err = r.listen(ctx, views); err != nil {
 		return err
