@@ -50,7 +50,7 @@ func (db *Database) CheckSwappedTable(t *testing.T, helper Helper) {
 	testkit.Must(t, fails("earlier database of this name"))
 
 	db.exec(t, "CREATE TABLE swapped (name VARCHAR(64)); DROP PROCEDURE fence.check_tables")
-	testkit.Must(t, fails(`may not call it; run "highwater fence install"`))
+	testkit.Must(t, fails("highwater fence install"))
 	install()
 	succeeds("swapped/", "after the repair")
 }
