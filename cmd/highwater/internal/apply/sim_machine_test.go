@@ -130,7 +130,8 @@ func (m *simMachine) supervise() {
 		m.active, m.gaveUp = false, true
 	default:
 		settings := settingsOf(m.files)
-		if m.overridesSetting {
+		// checkSettings lets a wrapper add a variable that the settings lack, so adding one would be no fault.
+		if m.overridesSetting && settings["HIGHWATER_MAX_WAIT"] != "" {
 			settings["HIGHWATER_MAX_WAIT"] = "1h"
 		}
 		m.gaveUp = false
