@@ -61,8 +61,13 @@ func CheckRaise(resource string, to lease.Token) error {
 	return lease.CheckName("resource", resource)
 }
 
-// ReportMode is the finding about a table in report mode.
-const ReportMode = "the mode is report: writes without a token are counted but allowed; a stale token is still rejected"
+// ReportMode returns the finding about a table in report mode.
+func ReportMode(table string) fence.Finding {
+	return fence.Finding{
+		Effect: fence.Broken, Kind: fence.KindReportMode, Subject: table,
+		Text: "the mode is report: writes without a token are counted but allowed; a stale token is still rejected",
+	}
+}
 
 // Describe returns one sentence for each exemption. condition is appended to the sentences about updates and inserts.
 func Describe(e fence.Exemptions, condition string) (all []string) {

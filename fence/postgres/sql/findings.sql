@@ -1,5 +1,5 @@
 -- The findings of Verify: effect, subject, text, kind. Read-only, and valid for every released version of the schema.
--- $1 is the text about report mode. Below, the effect 'warning' stands for a note of that kind.
+-- Below, the effects 'warning' and 'report-mode' stand for findings of those kinds, which the caller completes.
 WITH guard AS (
   -- The role that the guard runs as.
   SELECT f.proowner AS owner, r.rolname, r.rolsuper, r.rolcanlogin
@@ -36,7 +36,7 @@ WITH guard AS (
 )
 -- Control characters in names could forge report lines.
 SELECT replace(effect, 'warning', 'note'), regexp_replace(subject, '[\x01-\x1f\x7f]', '?', 'g'),
-    regexp_replace(text, '[\x01-\x1f\x7f]', '?', 'g'), CASE effect WHEN 'warning' THEN effect ELSE '' END FROM (
+    regexp_replace(text, '[\x01-\x1f\x7f]', '?', 'g'), CASE WHEN effect IN ('warning', 'report-mode') THEN effect ELSE '' END FROM (
   SELECT 1 AS n, 'broken' AS effect, relation AS subject, problem AS text FROM fence.verify()
   UNION ALL
   SELECT 1, 'broken', 'guard', 'no table is guarded'
@@ -46,7 +46,7 @@ SELECT replace(effect, 'warning', 'note'), regexp_replace(subject, '[\x01-\x1f\x
       'keep writers stopped and run highwater fence raise TARGET --from-authority'
     FROM fence.settings s WHERE /* lost.sql */
   UNION ALL
-  SELECT 1, 'broken', relname, $1 FROM rels WHERE rel = root AND mode = 'report'
+  SELECT 1, 'report-mode', relname, '' FROM rels WHERE rel = root AND mode = 'report'
   UNION ALL
   SELECT DISTINCT 1, 'broken', t.tgrelid::regclass::text,
       'has a guard trigger but is not registered: reinstall its guard'
