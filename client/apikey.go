@@ -45,8 +45,8 @@ func (c *Client) authorization() string {
 	return *header
 }
 
-// denial returns the error of an acquire whose grant could not be confirmed, if err refuses the API key. Otherwise it
-// returns nil. The lease may last until it expires.
+// denial handles the error of a request that follows a grant to confirm it. If err refuses the API key, denial returns
+// err with its outcome set to unknown, because the lease may last until it expires. Otherwise it returns nil.
 func denial(err error) error {
 	e, ok := errors.AsType[*lease.Error](err)
 	if !ok || e.Code != lease.CodeUnauthenticated && e.Code != lease.CodeForbidden {
@@ -56,7 +56,8 @@ func denial(err error) error {
 	return err
 }
 
-// reconsider has the key file read again after a 401, because the file may have been replaced.
+// reconsider returns f, adjusted if it is a 401 for an API key from a file. The file may have been replaced, so the
+// request can be retried, and the next attempt reads the file again.
 func (c *Client) reconsider(f *failure) *failure {
 	if c.keyFile != nil && f.err.Code == lease.CodeUnauthenticated {
 		c.keyFile.Expire()

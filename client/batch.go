@@ -80,7 +80,8 @@ func decodeResults(operations []lease.Operation) decoder[[]lease.OperationResult
 
 func (s success) refused() bool { return s.Status >= 300 }
 
-// check returns s as the result of o, or an error if it does not match.
+// check converts s to the result of operation o. It fails if s does not fit o, for example if it names another
+// resource.
 func (s success) check(o lease.Operation) (r lease.OperationResult, err error) {
 	switch {
 	case o.Acquire != nil:

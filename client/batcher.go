@@ -41,7 +41,7 @@ func asLease(got result, err error) (timed[lease.Lease], error) {
 type batcher struct {
 	mu       sync.Mutex
 	open     *batch        // the batch that accepts calls; nil if no batch is waiting
-	previous chan struct{} // closed when the newest request has finished
+	previous chan struct{} // closed when the most recent request of this batcher has finished
 }
 
 // batch is a group of calls of one kind.
@@ -67,7 +67,7 @@ type call struct {
 	encoded   []byte
 	left      atomic.Bool // the caller will not read the result
 
-	// The result is either value and sent, or err.
+	// A call that succeeded has value, and in sent the start time of the attempt. A call that failed has err.
 	value *lease.OperationResult
 	sent  instant
 	err   error
@@ -142,7 +142,7 @@ func (c *Client) queueDelay(now time.Duration, one *call) time.Duration {
 	return max(min(delay, timeLeft(one.ctx)/16, maxQueueDelay), minQueueDelay)
 }
 
-// sendAlone sends a call at once, and makes later calls collect behind it.
+// sendAlone sends a call at once, as its own request. The next batch collects calls until that request has finished.
 func (q *batcher) sendAlone(ctx context.Context, alone sender) (result, error) {
 	done := make(chan struct{})
 	defer close(done)
@@ -164,7 +164,7 @@ func (q *batcher) join(c *Client, one *call) *batch {
 		b.turn.Reset(0)
 		b = nil
 		if delay == minQueueDelay {
-			q.previous = nil // the overflow can share a log entry with the full batch
+			q.previous = nil // do not wait: the new batch can then share a log entry with the full batch
 		}
 	}
 	if b == nil {
@@ -215,14 +215,15 @@ func (q *batcher) run(c *Client, b *batch, previous <-chan struct{}) {
 		case <-b.turn.C:
 		}
 	}
-	// A response wakes many callers at once. Let those that are ready to run make their next call.
+	// A response wakes many callers at once. Yield until the batch stops growing, so that their next calls can join it.
 	for size := 0; !q.sealUnlessGrown(b, &size); {
 		runtime.Gosched()
 	}
 	b.split = len(b.calls) < 2 || !c.sendCalls(b.ctx, b.calls)
 }
 
-// sealUnlessGrown seals b if it still has the given size. Otherwise it updates size.
+// sealUnlessGrown closes b to further calls and returns true, unless b has grown beyond *size. In that case it stores
+// the new size in *size.
 func (q *batcher) sealUnlessGrown(b *batch, size *int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -73,7 +73,8 @@ func (c *Client) sendCalls(ctx context.Context, calls []*call) bool {
 			failed.outcome = rejected
 		case attempts.Load() == 1 && !r.urgent && (failed.fromNode || failed.err.RetryAfter == 0):
 			failed.outcome = rejected // a retry of the batch would include grants whose callers have left
-		case failed.outcome == decided: // a key mismatch says that permissions have changed
+		case failed.outcome == decided:
+			// One such refusal is an idempotency-key mismatch, which means that permissions have changed.
 			failed.outcome = rejected
 		}
 		return timed[[]lease.OperationResult]{results, sent}, failed
@@ -104,7 +105,8 @@ func (c *Client) sendCalls(ctx context.Context, calls []*call) bool {
 	return true
 }
 
-// settles reports whether the refusal of an operation also holds for the other attempts of its batch.
+// settles reports whether the refusal of an operation proves that no earlier attempt of its batch r applied the
+// operation either. age is the time since the first attempt.
 func settles(refusal *lease.Error, r request, age time.Duration) bool {
 	if r.key == "" {
 		return decidedByState[refusal.Code]

@@ -50,7 +50,7 @@ func forCleanup(ctx context.Context) context.Context {
 
 func isCleanup(ctx context.Context) bool { return ctx.Value(cleanupKey{}) != nil }
 
-// admit returns the error of a request that a closed client must not send.
+// admit returns an error if the client is closed, unless ctx comes from forCleanup.
 func (c *Client) admit(ctx context.Context) error {
 	if !c.closed() || isCleanup(ctx) {
 		return nil

@@ -10,7 +10,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// adminPatience is the hedge delay of administrative requests, which can take seconds on a healthy node.
+// adminPatience is how long an administrative request waits for a response before it is also sent to the next endpoint.
+// Such requests can take seconds on a healthy node.
 const adminPatience = 6 * time.Second
 
 // Cluster returns the cluster as seen by the first node that responds. It works without a leader.
@@ -56,7 +57,7 @@ func (c *Client) AddNode(ctx context.Context, n wire.AddNode) (string, error) {
 
 // RemoveNode removes a node from the cluster.
 func (c *Client) RemoveNode(ctx context.Context, id string) error {
-	// The node to remove is often the first endpoint, and unresponsive.
+	// Find a working node first, because the node to remove is often the first endpoint, and unresponsive.
 	if err := c.findNode(ctx); err != nil {
 		return err
 	}
@@ -84,8 +85,9 @@ func (c *Client) ResumeNode(ctx context.Context) (wire.Resumed, error) {
 	return send(ctx, c, request{method: http.MethodDelete, path: "/v1/node/pause", once: true}, decode[wire.Resumed])
 }
 
-// ResumeNodeDespiteOverflow is ResumeNode, even if [lease.Pause] has overflowed nodes. The caller vouches that every
-// sequence which applications start has been given its start.
+// ResumeNodeDespiteOverflow is ResumeNode, even if [lease.Pause] lists nodes as Overflowed: they have refused more
+// starts of sequences than they could record. The caller vouches that every sequence which applications start has been
+// given its start.
 func (c *Client) ResumeNodeDespiteOverflow(ctx context.Context) (wire.Resumed, error) {
 	r := request{method: http.MethodDelete, path: "/v1/node/pause?accept_overflow=true", once: true}
 	return send(ctx, c, r, decode[wire.Resumed])

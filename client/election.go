@@ -120,7 +120,8 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 	}
 }
 
-// watch calls report once the event stream is open and after each change of holder, until either fails.
+// watch calls report once the event stream is open, and after each change of the lease's holder. It returns the first
+// error of report or of the stream.
 func (e *Election) watch(ctx context.Context, report func() error) (failed error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

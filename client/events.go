@@ -89,10 +89,11 @@ type subscription struct {
 	began   func(lease.EventID)
 	yield   func(lease.Event, error) bool
 	begun   bool
-	refused time.Time // when the current run of attempts to resume first got a 401
+	refused time.Time // when the first 401 arrived in the current series of attempts to reconnect
 }
 
-// awaitsKey reports whether err refuses a key whose file may be about to be replaced.
+// awaitsKey reports whether the stream should be retried after err, because err is a 401 and the API key's file may be
+// about to be replaced. That applies for policy.KeyGrace after the first 401.
 func (s *subscription) awaitsKey(err error) bool {
 	if s.client.keyFile == nil || !errors.Is(err, &lease.Error{Code: lease.CodeUnauthenticated}) {
 		return false
@@ -184,7 +185,8 @@ func (s *subscription) read(body io.Reader) error {
 	return lines.Err()
 }
 
-// begin handles the position with which a stream opens.
+// begin parses from, the event ID at which a new stream starts. For the subscription's first stream, it sets After if
+// that is zero, and calls began.
 func (s *subscription) begin(from string) error {
 	if from == "" {
 		return nil

@@ -15,7 +15,7 @@ type keeper struct {
 	ttl    time.Duration
 	lost   lease.Code                             // the error code with which a loss cancels ctx
 	renew  func(context.Context) (instant, error) // returns the new expiry
-	late   func(left time.Duration)               // called once for each expiry that comes within half of the TTL
+	late   func(left time.Duration)               // called when only half of the TTL is left, once until the next renewal
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	woken  chan struct{}

@@ -66,7 +66,8 @@ func (s *keeperSet) all() []*keeper {
 	return slices.Collect(maps.Keys(s.running))
 }
 
-// keep starts k, and lets Close stop it.
+// keep starts k, and registers it so that Close stops it. It fails if k cannot start, or if its context has already
+// ended.
 func (c *Client) keep(k *keeper) error {
 	if err := k.start(); err != nil {
 		return err

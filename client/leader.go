@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// searchAfter is how many forwarded writes justify a search. A program that makes fewer sends no probes.
+	// searchAfter is how many writes a follower must have forwarded before the client probes its endpoints for the
+	// leader. A program that makes fewer sends no probes.
 	searchAfter = 4
 
 	// The pause between searches for the same leader doubles, because the leader may be unreachable, or behind a
@@ -63,8 +64,8 @@ func (c *Client) followLeader(ctx context.Context, from *route, response http.He
 	}
 }
 
-// probe prefers an endpoint if it is the leader. A linearizable read proves that it has a quorum and accepts the
-// API key.
+// probe sends a read to an endpoint and, if the node named leader responds, makes later calls begin there. The read is
+// linearizable, so it also proves that the node has a quorum and accepts the API key.
 func (c *Client) probe(ctx context.Context, endpoint int, leader string) {
 	defer c.disconnectIfClosed()
 	ctx, stop := c.untilClosed(ctx)

@@ -17,7 +17,7 @@ type EventKind string
 const (
 	// EventRetry means that a request is sent again, to Endpoint. Cause is nil if the previous attempt is still open.
 	EventRetry EventKind = "retry"
-	// EventFailover means that Endpoint settled a request that began at another.
+	// EventFailover means that a request which began at another endpoint got its final response from Endpoint.
 	EventFailover EventKind = "failover"
 	// EventLateRenewal means that a held lease or session has only half of its TTL left.
 	EventLateRenewal EventKind = "late-renewal"

@@ -28,7 +28,7 @@ func (l holdLimit) left(c clock) time.Duration {
 	return l.length + min(c.until(l.since), 0) // adding length to the instant could overflow
 }
 
-// reached returns the cause of the loss.
+// reached returns the error with which a lease's context is cancelled once its MaxHold has passed.
 func (l holdLimit) reached() error {
 	detail := "the lease has reached its limit of " + l.length.String()
 	return &lease.Error{Code: lease.CodeLeaseLost, Field: maxHoldField, Detail: detail, Cause: ErrMaxHold}

@@ -9,15 +9,17 @@ import (
 )
 
 const (
-	// maxSending is how many paced attempts may be on their way into the network at once.
+	// maxSending is how many attempts the pacer lets start before any of them has written its request.
 	maxSending = 4
-	// maxTurn ends the turn of an attempt that is waiting for a connection rather than for the CPU.
+	// maxTurn is how long an attempt counts toward maxSending at most. An attempt that takes longer is waiting for a
+	// connection rather than for the CPU.
 	maxTurn = 15 * time.Millisecond
 )
 
-// pacer starts the attempts of waits and withdrawals, of which a process can have thousands, at the pace at which
-// earlier ones are written. Started together in a process that is short of CPU time, they would delay renewals. They
-// would also delay each other until all were hedged, which would multiply the work.
+// pacer limits how fast the attempts of waiting acquires and of their withdrawals start, because a process can have
+// thousands. An attempt needs a turn, which lasts until its request is written. Started together in a process that is
+// short of CPU time, the attempts would delay renewals. They would also delay each other until all were resent to
+// another endpoint, which would multiply the work.
 //
 // Renewals are not paced, and while one is in progress, only one attempt has a turn. Attempts that continue a wait go
 // before new waits, so that a waiter keeps its place.

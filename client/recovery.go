@@ -9,8 +9,8 @@ import (
 
 const recoveryPath = "/v1/cluster/recovery"
 
-// Recovery returns what a paused cluster knows toward [Client.FinishRecovery]. Any other cluster refuses. It requires
-// the admin permission.
+// Recovery returns the figures that an operator needs to call [Client.FinishRecovery] on a paused cluster. A cluster
+// that is not paused refuses. It requires the admin permission.
 func (c *Client) Recovery(ctx context.Context) (lease.Recovery, error) {
 	req := get(recoveryPath)
 	req.patience = adminPatience

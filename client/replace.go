@@ -26,7 +26,8 @@ func checkReplacing(r lease.AcquireRequest) error {
 }
 
 // replaceOrWait ends a reservation and acquires its resource in one step. If somebody else has the resource, it then
-// waits like any other acquire. The first step skips the wait room, whose waits may all be behind the reservation.
+// waits like any other acquire. The first step bypasses the [waitRoom], which may be full of acquires that are waiting
+// for this reservation to end.
 func (c *Client) replaceOrWait(ctx context.Context, r lease.AcquireRequest, acquire acquirer) (timed[lease.Lease], error) {
 	limit := waitLimit{time.Now(), r.Wait}
 	got, err := acquire(ctx, r)
@@ -37,8 +38,9 @@ func (c *Client) replaceOrWait(ctx context.Context, r lease.AcquireRequest, acqu
 	return c.waitInTurn(ctx, r, acquire)
 }
 
-// explainRefusal replaces the refusal of a job that its own reservation's minimum hold keeps out. To the caller,
-// lease-held would mean that another worker has the job. It returns any other error unchanged.
+// explainRefusal turns a lease-held error into a bad request, if the minimum hold that blocks the resource is that of
+// the reservation being replaced. To the caller, lease-held would mean that another worker has the job. It returns any
+// other error unchanged.
 func (c *Client) explainRefusal(ctx context.Context, resource string, reservation lease.Token, err error) error {
 	refusal, ok := errors.AsType[*lease.Error](err)
 	if reservation == 0 || !ok || refusal.Code != lease.CodeLeaseHeld || refusal.Reason != lease.ReasonMinHold {
@@ -56,8 +58,8 @@ func (c *Client) explainRefusal(ctx context.Context, resource string, reservatio
 		"give the minimum hold to the job instead")
 }
 
-// sendReplacement turns req, which is the request for r, into a batch that first releases r.Replacing, and sends it.
-// A batch cannot queue, so the wait only makes it outlast an outage.
+// sendReplacement turns req, which is the request for r, into a batch that first releases r.Replacing, and sends it. A
+// batch cannot queue, so r.Wait only extends the retries during an outage.
 func (c *Client) sendReplacement(ctx context.Context, r lease.AcquireRequest, req request) (timed[lease.Lease], error) {
 	r.Wait = 0
 	operations := []lease.Operation{
@@ -68,7 +70,7 @@ func (c *Client) sendReplacement(ctx context.Context, r lease.AcquireRequest, re
 		return timed[lease.Lease]{}, err
 	}
 	req.path, req.body = batchRequest.path, body
-	if req.key != "" { // a wait that follows is another request, and needs the caller's key
+	if req.key != "" { // derive another idempotency key, because a waiting acquire may follow with the original key
 		req.key = fmt.Sprintf("%x", sha256.Sum256([]byte(req.key)))
 	}
 	got, err := sendTimed(ctx, c, req, decodeResults(operations))

@@ -51,7 +51,8 @@ type retrier[T any] struct {
 	handover     *handover[T]
 }
 
-// handover connects a first attempt on the calling goroutine with run. A prompt success needs no handover.
+// handover passes the result of a slow first attempt from the calling goroutine to [retrier.run], which has taken over
+// in the background, and passes the final result back. A prompt success needs no handover.
 type handover[T any] struct {
 	first chan attempted[T]
 	done  chan struct{} // closed when run has returned value and err
@@ -153,7 +154,8 @@ func (a *retrier[T]) run(first <-chan attempted[T]) (T, error) {
 			next = a.client.pacer.join(started || a.request.urgent)
 			continue
 		} else if next != nil && !next.hasCome() {
-			// While connections hang, other waits can take every turn for as long as they last.
+			// Wait for the pacer only until RetryFor has passed. While connections hang, other waiting acquires can
+			// occupy every turn indefinitely.
 			ready, tooLate = next.ready, time.After(a.call.RetryFor-(a.client.now()-a.began))
 		} else if len(first) == 0 && (!started || closed == nil || !a.client.closed()) {
 			if at, ok := a.start(); ok {
@@ -213,8 +215,8 @@ func (a *retrier[T]) run(first <-chan attempted[T]) (T, error) {
 	return none, withContext(a.ctx, a.giveUp())
 }
 
-// linger lets the other attempts of a successful wait run until they finish or the client is closed. A node gives up
-// the grant of a waiter that disconnects.
+// linger lets the other attempts of a granted acquire run until they finish or the client is closed. Cancelling them
+// could lose the lease, because a node releases the grant of a waiter that disconnects.
 func (a *retrier[T]) linger() {
 	stop := context.AfterFunc(a.client.open, a.cancel)
 	go func() {
@@ -224,7 +226,8 @@ func (a *retrier[T]) linger() {
 	}()
 }
 
-// unsettled returns the error of a request that failed with last after an attempt that may have been applied.
+// unsettled returns an outcome-unknown error that includes last, the request's last error. It is for a request with an
+// earlier attempt that may have been applied.
 func unsettled(last *lease.Error) *lease.Error {
 	if last.Code == lease.CodeOutcomeUnknown {
 		return last

@@ -14,11 +14,13 @@ import (
 	"github.com/highwater/highwater/client/internal/connect"
 )
 
-// route is what the retry policy calls an endpoint. An endpoint whose name has several addresses has a route for each.
+// route is one destination for attempts: an endpoint or, if the endpoint's name has several addresses, one of those
+// addresses. Package policy calls each route an endpoint.
 type route struct {
 	base  string // the endpoint's URL
 	pools *pools // nil with Config.HTTP
-	// ordinary has an element for each short request in progress that is not urgent. It is smaller than the pool.
+	// ordinary is a semaphore for the requests that neither wait in a queue nor are urgent. Its capacity is below the
+	// number of connections, so that some stay free for renewals and releases.
 	ordinary chan struct{}
 }
 
@@ -43,7 +45,8 @@ type router struct {
 
 func (c *Client) routes() []*route { return *c.router.current.Load() }
 
-// route returns the route with a number from the policy. The number may date from a time when there were more routes.
+// route returns the route that the retry policy has chosen by number. The number wraps around, because it may date from
+// a time when there were more routes.
 func (c *Client) route(number int) *route {
 	routes := c.routes()
 	return routes[number%len(routes)]
@@ -70,7 +73,8 @@ func (c *Client) initRoutes() {
 	r.dialer = connect.NewDialer(c.open, c.updateRoutes)
 	c.updateRoutes()
 	if r.onlyName != "" {
-		// The first attempt is planned before the first lookup. It must allow for a hedge, however short RetryFor is.
+		// The first attempt is planned before the name is looked up. Assume two addresses, so that the plan allows a
+		// second, concurrent attempt, however short RetryFor is.
 		c.policy.Resize(2)
 	}
 }
@@ -78,7 +82,7 @@ func (c *Client) initRoutes() {
 // lookUpNames runs before the first request, so that a failover needs no resolver.
 func (c *Client) lookUpNames() {
 	for _, u := range c.router.urls {
-		if !isProxied(u) || c.router.onlyName != "" { // behind a proxy, the only name is looked up just for a warning
+		if !isProxied(u) || c.router.onlyName != "" { // with a proxy, the lookup only serves warnOfUnusedAddresses
 			c.router.dialer.LookUp(u.Hostname())
 		}
 	}
@@ -161,8 +165,9 @@ func (c *Client) eachPool(do func(*connect.Pool)) {
 // clients.
 var warnedNames sync.Map
 
-// warnOfUnusedAddresses warns once if the only endpoint names several machines, among which something else chooses.
-// One address of each family is taken for one machine. So is localhost, to which hosts files can give more.
+// warnOfUnusedAddresses warns once if the only endpoint's name has the addresses of several machines, among which
+// chooser (a proxy or Config.HTTP) chooses instead of the client. One IPv4 and one IPv6 address count as one machine.
+// So does localhost, to which a hosts file can give more addresses.
 func (r *router) warnOfUnusedAddresses(chooser string, addresses []string) {
 	addresses = slices.Compact(slices.Sorted(slices.Values(addresses)))
 	v6 := 0

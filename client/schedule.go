@@ -65,7 +65,8 @@ func (r request) kind() policy.Kind {
 	return policy.Write
 }
 
-// shed returns the error of a write that cannot finish before its deadline, or nil.
+// shed returns an error if the cluster is too slow to finish a write before the deadline of ctx. Otherwise it returns
+// nil.
 func (c *Client) shed(ctx context.Context) error {
 	if left := timeLeft(ctx); left == policy.Never || c.config.OneAttempt || c.policy.Admit(c.now(), 0, left) {
 		return nil
@@ -73,14 +74,16 @@ func (c *Client) shed(ctx context.Context) error {
 	return fmt.Errorf("%w (%w)", tooLate().err, context.DeadlineExceeded)
 }
 
-// update gives the policy its changing inputs, and returns the time.
+// update refreshes the inputs of s.call that change over time: the number of waiting acquires, and a batch's timeout.
+// It returns the time on the policy's clock.
 func (s *schedule) update() time.Duration {
 	now := s.client.now()
 	s.call.Waiters = int(s.client.waits.Load())
 	if len(s.request.callers) == 0 {
 		return now
 	}
-	// A batch is paced by the earliest deadline that another attempt could still meet.
+	// A batch's timeout, which decides how soon to retry, is the earliest deadline among its calls that another attempt
+	// could still meet.
 	s.call.Timeout = policy.Never
 	for _, one := range s.request.callers {
 		if due, ok := one.ctx.Deadline(); ok && !one.left.Load() {
@@ -103,7 +106,8 @@ func (s *schedule) start() (policy.Attempt, bool) {
 	if a.Number == 1 {
 		s.first = a.Endpoint
 	}
-	// After a rejected certificate, the open connections may be the last that work.
+	// Replace the idle connections, unless the last failure was a rejected certificate: the open connections may then
+	// be the last that work.
 	if a.Reconnect && (a.Hedge || s.latest.err.Cause == nil) {
 		c.suspectConnections()
 	}
@@ -157,8 +161,8 @@ func (s *schedule) giveUp() *lease.Error {
 
 func refreshInterval(waiters int) time.Duration { return policy.RefreshInterval(waiters) }
 
-// attemptTimeout limits an attempt that starts when its request has the given age. By default, no attempt that a node
-// may still respond to is abandoned while another could start.
+// attemptTimeout returns the timeout of an attempt that starts when its request has the given age. The default is long
+// enough that an attempt to which a node may still respond is not abandoned while retries are still allowed.
 func (c *Client) attemptTimeout(r request, age time.Duration) time.Duration {
 	switch {
 	case c.config.AttemptTimeout > 0:

@@ -38,7 +38,7 @@ func (h *Held) seal(guard fence.Sealer, limit waitLimit) error {
 	if sealed = err == nil && ctx.Err() == nil; sealed {
 		return nil
 	}
-	ended := ctx.Err() != nil // read first, so that ended implies a cause
+	ended := ctx.Err() != nil // read before the cause, so that cause is not nil if ended is true
 	cause := context.Cause(&h.ctx)
 	sealedTooLate := err == nil
 	interrupted := ended && !errors.Is(cause, fence.ErrFenced)

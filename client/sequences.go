@@ -10,7 +10,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// gapPatience is the hedge delay of Next without an idempotency key, where a duplicate leaves a gap.
+// gapPatience is how long Next without an idempotency key waits for a response before it is also sent to the next
+// endpoint. The delay is long because a duplicate leaves a gap in the sequence.
 const gapPatience = 2 * time.Second
 
 // Next returns the next r.Count values of a sequence, creating it on first use. A zero count means 1.

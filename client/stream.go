@@ -22,7 +22,7 @@ func (c *Client) openStream(ctx context.Context, r request, check func(*http.Res
 		resp, failed := c.roundTrip(stream, to, r)
 		if failed != nil {
 			if failed.err.Code == lease.CodeTooBusy {
-				failed.outcome = unavailable // streams are limited per node
+				failed.outcome = unavailable // try another node, because the limit on streams is per node
 			}
 			return nil, failed
 		}

@@ -13,13 +13,14 @@ import (
 // connection and a write per second.
 const maxWaitsPerName = 32
 
-// waitRoom decides which waits are sent to the cluster. The others wait here, in order of arrival for each name.
+// waitRoom limits how many of the client's waiting acquires ("waits") are sent to the cluster at once. The others wait
+// here, in order of arrival for each resource name.
 type waitRoom struct {
 	mu     sync.Mutex
 	places int // how many waits may be at the cluster, for all names together
 	taken  int
 	lines  map[lineKey]*line
-	turns  list.List // of *line: the lines that lack only a free place, in the order in which they get one
+	turns  list.List // of *line: the lines whose first wait can be sent once a place is free, in that order
 }
 
 // lineKey identifies the waits that compete for the same resources.
@@ -28,7 +29,7 @@ type lineKey struct {
 	limit     int
 }
 
-// line is the waits with one key.
+// line is the client's local queue of the waits that have the same lineKey.
 type line struct {
 	key      lineKey
 	admitted int
@@ -36,7 +37,7 @@ type line struct {
 	turn     *list.Element // in waitRoom.turns, or nil
 }
 
-// ticket is one wait.
+// ticket represents one waiting acquire in the waitRoom.
 type ticket struct {
 	line    *line
 	waiting *list.Element // in line.waiting, or nil once the wait is admitted
@@ -66,8 +67,9 @@ func (w *waitRoom) enter(r lease.AcquireRequest) *ticket {
 	return t
 }
 
-// status reports whether t may wait at the cluster. If other names have taken all places, the first wait of a line
-// polls instead, at the returned interval: its resource may be free.
+// status reports whether t's acquire may be sent to wait in the cluster's queue. If waits for other resources have
+// taken all places, the first wait of a line instead tries an acquire without a wait every pollAfter, because its
+// resource may be free.
 func (w *waitRoom) status(t *ticket) (admitted bool, pollAfter time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -101,7 +103,7 @@ func (w *waitRoom) leave(t *ticket) {
 	}
 }
 
-// update gives out the free places after a change to l.
+// update admits waits, from each line in turn, for as long as places are free. Call it after each change to l.
 func (w *waitRoom) update(l *line) {
 	w.updateTurn(l)
 	for w.taken < w.places && w.turns.Len() > 0 {
@@ -117,8 +119,8 @@ func (w *waitRoom) update(l *line) {
 }
 
 func (w *waitRoom) updateTurn(l *line) {
-	// A quarter of the places is kept for names that have no place. Otherwise a few long lines would leave all others to
-	// poll.
+	// A quarter of the places is reserved for lines that have no wait at the cluster yet. Otherwise a few long lines
+	// would leave all others to poll.
 	mayGrow := l.admitted < maxWaitsPerName && 4*w.taken < 3*w.places
 	switch wanted := l.waiting.Len() > 0 && (mayGrow || l.admitted == 0); {
 	case wanted && l.turn == nil:

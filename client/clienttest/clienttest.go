@@ -26,7 +26,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// patience limits each step. Only a failing test waits this long.
+// patience is the timeout of this package's own operations. Only a failing test waits this long.
 const patience = time.Minute
 
 // New starts an empty cluster of one node and returns its client. Both are closed when the test ends.

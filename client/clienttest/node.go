@@ -63,7 +63,7 @@ func awaitReady(node *cluster.Node) error {
 	return node.Err()
 }
 
-// authority completes httpapi.Authority.
+// authority adapts a node to httpapi.Authority, by adding the method that the node lacks.
 type authority struct{ *cluster.Node }
 
 func (authority) AddNode(context.Context, wire.AddNode) (string, error) {

@@ -52,10 +52,10 @@ type host struct {
 	running   *lookup        // nil if no lookup is running
 }
 
-// detour saves a burst of connections from waiting for the same silent address. It must not last, because it makes
-// two slots lead to one node.
+// detour is a temporary change to the order in which a slot tries the addresses. It saves a burst of connections from
+// waiting for the same unresponsive address. It expires soon, because it makes two slots lead to one node.
 type detour struct {
-	outrun []string // addresses that a later address beat, and that are now tried last
+	outrun []string // addresses that were slower to connect than a later address, and are now tried last
 	ends   time.Time
 }
 

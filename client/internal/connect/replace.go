@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// replaceGrace is how long a request waits for the connection that replaces the suspect connections.
+	// replaceGrace is how long a request waits for a new connection after [Pool.Suspect], before it uses an old one.
 	replaceGrace = 100 * time.Millisecond
 	// spareLife is how long a spare connection waits for a request.
 	spareLife = time.Second
@@ -26,7 +26,8 @@ func (p *Pool) Suspect() {
 	p.suspect = p.hop.Load() != nil
 }
 
-// replaceIfSuspect precedes each request. It waits for at most replaceGrace.
+// replaceIfSuspect starts replacing the idle connections if [Pool.Suspect] was called, and waits at most replaceGrace
+// for the replacement. It is called before each request.
 func (p *Pool) replaceIfSuspect() {
 	p.mu.Lock()
 	if p.suspect && p.replacing == nil && p.dialer.life.Err() == nil {
@@ -52,7 +53,8 @@ func (p *Pool) replace(proceed chan struct{}) {
 	to := p.hop.Load()
 	conn, err := p.dialer.Dial(p.dialer.life, "tcp", to.address, p.slot)
 	if err == nil {
-		// A balancer may have picked a frozen node, whose handshake must not keep the balancer from picking again.
+		// A balancer may have picked a frozen node. If the TLS handshake is slow, allow another replacement to start,
+		// so that the balancer picks again.
 		defer time.AfterFunc(replaceGrace, allowNext).Stop()
 		conn, err = p.passTLS(*to, conn)
 	}
@@ -64,8 +66,9 @@ func (p *Pool) replace(proceed chan struct{}) {
 	unblock()
 }
 
-// passTLS makes a new connection ready for net/http. It fails, and closes the connection, unless the client and the
-// endpoint still accept each other's certificates. The result is nil if the check has used the connection up.
+// passTLS completes the TLS handshake on a new connection, and returns the connection for net/http to use. It fails,
+// and closes the connection, unless the client and the endpoint still accept each other's certificates. The result is
+// nil without an error if the request that tested the certificates has left the connection unusable.
 func (p *Pool) passTLS(to hop, conn net.Conn) (_ net.Conn, err error) {
 	ctx, cancel := context.WithTimeout(p.dialer.life, 2*dialTimeout)
 	defer cancel()

@@ -119,7 +119,8 @@ func (h *handshake) switchProtocols() error {
 	return nil
 }
 
-// send sends a request that states the addresses of its connection, and returns the response and the connection.
+// send sends the handshake request, with the connection's local and remote addresses in a header. It returns the
+// response and the connection.
 func (h *handshake) send(method string, header http.Header) (_ *http.Response, conn net.Conn, _ error) {
 	if h.authorization != "" {
 		header.Set("Authorization", h.authorization)

@@ -10,20 +10,24 @@ const (
 	// HedgeDelay is the usual time after which a silent attempt is hedged: it stays open while another goes to the
 	// next endpoint.
 	HedgeDelay = 500 * time.Millisecond
-	// MinDelay is the lowest value to which a short timeout reduces a delay.
+	// MinDelay is the lower limit of the delays that are computed as a fraction of a call's timeout.
 	MinDelay       = 100 * time.Millisecond
 	longHedgeDelay = 4 * time.Second
 	maxHedgeDelay  = 8 * time.Second
 
-	// MinBackoff and MaxBackoff bound the pause after a round of endpoints. The first round has none.
+	// MinBackoff and MaxBackoff bound the pause after each round, in which every endpoint is tried once. There is no
+	// backoff after the first round.
 	MinBackoff = 25 * time.Millisecond
 	MaxBackoff = time.Second
-	// A call with less than shortTimeout cannot afford the Retry-After that nodes send during a failover.
+	// A call whose timeout is below shortTimeout waits less than the Retry-After (nodeRetryAfter) that nodes send
+	// during a failover.
 	shortTimeout   = 4 * time.Second
 	nodeRetryAfter = time.Second
-	// briefRetryAfter is short enough for a waiter to keep its place, and for a release to be tried again.
+	// briefRetryAfter caps the Retry-After that a waiting acquire or a release obeys, so that the waiter keeps its
+	// place and the release is tried again.
 	briefRetryAfter = 4 * time.Second
-	// minNodes is how many nodes to expect behind fewer endpoints, which may be load balancers.
+	// minNodes is how many nodes the cluster is assumed to have at least. Fewer endpoints than that may be load
+	// balancers.
 	minNodes = 3
 
 	// KeyGrace is how long a call continues after 401s while its key may yet be accepted.
@@ -50,11 +54,11 @@ type Call struct {
 	newest   Attempt
 	open     []Attempt
 	failOver bool // the next attempt goes to the next endpoint
-	avoided  bool // the call has steered others away from an endpoint
+	avoided  bool // the call has failed over, and made other calls avoid the endpoint that it left
 	inDoubt  bool // an attempt that has ended may have been applied
 	refused  bool // the call ends with its latest failure, whatever other attempts do
 
-	// The following fields restart when a node confirms that the wait is queued.
+	// The following fields are reset when a node confirms that the waiting acquire is queued.
 	since       time.Duration
 	failovers   int
 	refusals    int   // the number of Busy responses and 401s
@@ -62,7 +66,7 @@ type Call struct {
 	oldKeyUntil int   // the number of the last attempt that began before the first 401
 	backoff     time.Duration
 	retryAfter  time.Duration // the longest Retry-After of this round
-	brief       bool          // a failure of this round asked for at most briefRetryAfter
+	brief       bool          // some failure of this round had a Retry-After of at most briefRetryAfter
 }
 
 // Begin returns a call whose first attempt is due.
@@ -104,7 +108,8 @@ func (c *Call) Start(now time.Duration) (Attempt, bool) {
 }
 
 func (c *Call) hedgeDelay(now time.Duration, h health) time.Duration {
-	// An eighth leaves time for several attempts: a load balancer may pick the failed node more than once.
+	// Hedge after at most an eighth of the timeout. That leaves time for several attempts, because a load balancer may
+	// pick the failed node more than once.
 	delay := min(max(HedgeDelay, (now-c.since)/2), longHedgeDelay, c.share(8))
 	if c.reachedMajority() {
 		delay = min(longHedgeDelay, c.share(3))
@@ -159,7 +164,8 @@ func (c *Call) Failed(now time.Duration, a Attempt, f Failure) {
 	switch {
 	case c.final(now, f.Outcome):
 		c.Due = Never
-		// A read has no outcome to learn, and a waiter without a valid key could not renew its lease.
+		// Do not wait for the other open attempts of a read, which has no outcome to learn, or of a waiter whose API
+		// key was refused, which could not renew its lease.
 		c.refused = c.Kind == Read || (c.Kind == Wait && f.Outcome.blamesKey())
 	case f.Outcome == Queued && c.newestOpen():
 		c.refreshIn(now, RefreshInterval(max(f.Position, c.Waiters)))
@@ -180,11 +186,13 @@ func (c *Call) final(now time.Duration, o Outcome) bool {
 	case Rejected, Denied:
 		return true
 	case Busy:
-		// An overload is worth waiting out to learn what became of another attempt. Waits are limited per node.
+		// Retry after Busy if another attempt may have been applied, to learn its outcome. A waiting acquire also tries
+		// each node, because the limit on waiters is per node.
 		return !c.InDoubt() && (c.Kind != Wait || c.refusals >= max(c.cluster.size(), minNodes))
 	case KeyUnknown, KeyRefused:
-		triedAll := c.refusals > c.cluster.size()        // every endpoint was tried with a key that was read after the first refusal
-		minority := 2*len(c.refusers) < c.cluster.size() // the other nodes may be electing a leader
+		triedAll := c.refusals > c.cluster.size() // every endpoint was tried with a key that was read after the first refusal
+		// If only a minority has refused the API key, the other nodes may be electing a leader.
+		minority := 2*len(c.refusers) < c.cluster.size()
 		awaitsFile := o == KeyRefused && c.Kind == Wait && c.InDoubt()
 		inGrace := (minority || awaitsFile || c.mayBeQueued()) && now-c.since < KeyGrace
 		return triedAll && !inGrace
@@ -192,7 +200,8 @@ func (c *Call) final(now time.Duration, o Outcome) bool {
 	return c.Once && c.inDoubt
 }
 
-// mayBeQueued reports whether a wait is open at an endpoint that has not refused its key.
+// mayBeQueued reports whether the call is a waiting acquire with an open attempt at an endpoint that has not refused
+// the API key.
 func (c *Call) mayBeQueued() bool {
 	return c.Kind == Wait && slices.ContainsFunc(c.open, func(a Attempt) bool { return !slices.Contains(c.refusers, a.Endpoint) })
 }
@@ -228,7 +237,8 @@ func (c *Call) InDoubt() bool { return c.Kind != Read && (c.inDoubt || len(c.ope
 // Open returns the number of attempts that have not failed.
 func (c *Call) Open() int { return len(c.open) }
 
-// GiveUp ends a call that was not settled, and charges its retries and hedges to the budget.
+// GiveUp ends a call that was not settled. Its retries and hedges are subtracted from the client's retry budget; see
+// fullBudget.
 func (c *Call) GiveUp(now time.Duration) { c.cluster.charge(now, c.failovers) }
 
 func (c *Call) throttled(h health) bool { return h.budget == 0 && (c.Kind == Read || c.Kind == Write) }
@@ -250,7 +260,8 @@ func (c *Call) failOverIn(now, d time.Duration) {
 	}
 }
 
-// refreshIn repeats a wait at the same node. Unless that is frozen, the previous attempt then returns Queued.
+// refreshIn schedules a waiting acquire to be resent to the same node after d, and resets the counts of failures.
+// Unless the node is frozen, the previous attempt then returns Queued.
 func (c *Call) refreshIn(now, d time.Duration) {
 	c.Due, c.failOver, c.brief, c.refusers = now+d, false, false, nil
 	c.since, c.failovers, c.refusals, c.oldKeyUntil, c.backoff, c.retryAfter = c.Due, 0, 0, 0, 0, 0

@@ -16,13 +16,15 @@ const Never time.Duration = math.MaxInt64
 const (
 	// slowResponse is the latency from which a response counts as slow.
 	slowResponse = 250 * time.Millisecond
-	// fullBudget is how many retries and hedges can be in vain before they are throttled.
+	// fullBudget is the client's retry budget: how many retries and hedges of failed calls it takes before those of
+	// reads and writes are throttled. Each settled call adds one back.
 	fullBudget = 10
-	// memory is how long the latency and the budget are kept without news.
+	// memory is how long after its last update the measured latency is forgotten, or the retry budget is refilled.
 	memory = 30 * time.Second
-	// probeInterval is how often a write is sent although it seems hopeless, to notice a recovery.
+	// probeInterval is how often a write is sent although the measured latency exceeds its deadline, to notice when the
+	// cluster is fast again.
 	probeInterval = 500 * time.Millisecond
-	// staleAfter is how long an idle client still refuses writes because of its last sample.
+	// staleAfter is how long after the last write the measured latency can still make Admit refuse a write.
 	staleAfter = 4 * time.Second
 )
 
@@ -37,16 +39,19 @@ type Cluster struct {
 	endpoints int
 	preferred int
 	health    health
-	slowSince time.Duration // when the current run of slow responses began or was rechecked, or Never
+	slowSince time.Duration // when responses became slow, or when recheck last reported true; Never if they are fast
 	sampled   time.Duration // when the latency last changed
 	charged   time.Duration // when a call last failed
 	lastWrite time.Duration // when an attempt of a write last began
-	lastProbe time.Duration // like lastWrite, for a hopeless write; long ago once that write or a later call is settled
+	// lastProbe is when a write last began despite too short a deadline. It is reset once that write or a later call is
+	// settled.
+	lastProbe time.Duration
 }
 
 type health struct {
-	latency time.Duration // a recent peak
-	// sustained is zero until a write that began after a slow response was slow too. An election does not cause that.
+	latency time.Duration // the recent peak of the latency, which decays with each response
+	// sustained is the latency of a cluster that stays slow. It is zero until a write that began after a slow response
+	// was slow too, which a single election does not cause.
 	sustained time.Duration
 	budget    int
 }
@@ -129,8 +134,9 @@ func (c *Cluster) forget(now time.Duration) {
 	}
 }
 
-// wrote records an attempt of a write. Only a hopeless write counts as a probe: another write may be slow because it is
-// large, which says nothing about a small write.
+// wrote records the start of an attempt of a write. hopeless means that the write has less time left than the sustained
+// latency. Only such a write counts as a probe: another write may be slow because it is large, which says nothing about
+// a small write.
 func (c *Cluster) wrote(now time.Duration, hopeless bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,7 +146,8 @@ func (c *Cluster) wrote(now time.Duration, hopeless bool) {
 	}
 }
 
-// recheck reports whether it is time for one call to hedge regardless of the latency: only its endpoint may be slow.
+// recheck reports whether the next call should hedge after the usual delay although the latency is high, because only
+// the preferred endpoint may be slow. It reports true once in each period of memory.
 func (c *Cluster) recheck(now time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
