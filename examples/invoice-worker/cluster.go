@@ -21,7 +21,7 @@ type node struct {
 	stop     func()
 }
 
-// AddNode completes httpapi.Authority.
+// AddNode adds a member to the cluster. It is the method of httpapi.Authority that cluster.Node lacks.
 func (n *node) AddNode(ctx context.Context, a wire.AddNode) (string, error) {
 	j := cluster.Joiner{ID: a.ID, Instance: a.Instance, ClusterAddr: a.ClusterAddr, HTTPAddr: a.HTTPAddr}
 	return n.AddMember(ctx, j)

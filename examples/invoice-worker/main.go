@@ -109,7 +109,7 @@ func takeOver(ctx context.Context, nodes nodes, db *database, out *log.Logger) e
 	return succeed(ctx, nodes, db, out, "worker-B", 107)
 }
 
-// succeed runs the worker that gets the lease next.
+// succeed runs the next worker, which waits for the stalled worker's lease to expire and then writes amount.
 func succeed(ctx context.Context, nodes nodes, db *database, out *log.Logger, worker string, amount int) error {
 	c, err := client.New(client.Config{Endpoints: nodes.endpoints()})
 	if err != nil {
