@@ -1,7 +1,7 @@
 package fence
 
-// Keep is a set of options that an installation of a SQL guard takes from the earlier installation. Leave their fields
-// zero. Without an earlier installation they have their defaults.
+// Keep is a set of [TableOptions] whose values an installation of a SQL guard takes from the earlier installation.
+// Leave the fields of those options zero. Without an earlier installation they have their defaults.
 //
 // A script from Plan cannot adapt to the database. It fails before it changes anything if one of these options is
 // stored with another value than its default.
@@ -23,7 +23,8 @@ const (
 // written as flags of highwater fence install.
 type Reconfiguration struct {
 	Changed []OptionChange `json:"changed,omitempty"`
-	// Kept lists the options of [Keep] that do not have their defaults.
+	// Kept lists the options that [Keep] has carried over from the earlier installation, unless they have their
+	// defaults.
 	Kept []string `json:"kept,omitempty"`
 }
 

@@ -24,7 +24,8 @@ type Prune struct {
 	LockTimeout time.Duration
 	// DryRun makes all checks and counts, and changes nothing.
 	DryRun bool
-	// OnlyCluster states that no writer uses another cluster, where the marks leave that in doubt.
+	// OnlyCluster is the caller's assurance that all writers get their tokens from Cluster. Without it, the prune is
+	// refused if the marks leave that in doubt.
 	OnlyCluster bool
 	// ReopenInserts accepts that, in a table with AllowInsert, a pruned resource takes inserts without a token again.
 	ReopenInserts bool

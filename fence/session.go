@@ -17,7 +17,7 @@ import (
 // confirmWait bounds the transaction that asks the guard why a session ended.
 const confirmWait = 5 * time.Second
 
-// sessionEnded is an error with which a transaction lost its session after its tokens were admitted.
+// sessionEnded wraps the error of a transaction whose database session ended after the guard had admitted its tokens.
 type sessionEnded struct {
 	error
 	committing bool
@@ -67,8 +67,9 @@ func commitError(err error) error {
 	return err
 }
 
-// diagnose finds out whether a session ended by eviction. The server cannot say why it ends a session, so diagnose
-// presents the tokens again, in a transaction that it rolls back. A caller with a single connection cannot ask.
+// diagnose returns an [*EvictedError] for e, unless it finds that the session did not end by eviction. The server
+// cannot say why it ends a session, so diagnose presents the tokens again, in a transaction that it rolls back. That is
+// impossible for a caller with a single connection.
 func diagnose[T Tx](ctx context.Context, tokens []Token, begin func(context.Context) (T, error), e sessionEnded) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), confirmWait)
 	defer cancel()

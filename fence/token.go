@@ -34,7 +34,7 @@ func FromLease(l lease.Lease) Token {
 
 type contextKey struct{}
 
-// claims is what one call of WithToken added.
+// claims holds the tokens that one call of WithToken added to a context, and the function that cancels that context.
 type claims struct {
 	outer  *claims
 	tokens []Token

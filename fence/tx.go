@@ -39,8 +39,8 @@ func Run[T Tx](ctx context.Context, begin func(context.Context) (T, error), fn f
 		err := once(ctx, tokens, begin, fn)
 		d := readDriverError(err)
 		if d.state == stateSerialization && d.inGuard() {
-			// The snapshot may miss an older token's write, and would again for as long as such writes
-			// follow one another. A seal stops them.
+			// The guard refused the transaction because its snapshot may miss an older token's write. A retry would
+			// fail too for as long as such writes continue, so seal first to stop them.
 			if sealed := once(ctx, tokens, begin, nil); sealed != nil {
 				err, d = sealed, readDriverError(sealed)
 			}
@@ -77,7 +77,7 @@ func once[T Tx](ctx context.Context, tokens []Token, begin func(context.Context)
 		err = fn(tx)
 	}
 	if err == nil {
-		err = ctx.Err() // nothing is in doubt yet
+		err = ctx.Err() // check before the commit, while a failure still has a known outcome
 	}
 	if err == nil {
 		if err = commitError(withoutCause(ctx, tx.Commit(ctx))); errors.Is(err, lease.ErrOutcomeUnknown) {
@@ -89,7 +89,8 @@ func once[T Tx](ctx context.Context, tokens []Token, begin func(context.Context)
 	switch {
 	case errors.Is(failed, lease.ErrOutcomeUnknown):
 		return claim.Ended(err)
-	case failed != nil && disconnected(withoutCause(ctx, err)): // if the rollback works, fn has lost a connection of its own
+	case failed != nil && disconnected(withoutCause(ctx, err)):
+		// The session has ended. If the rollback had worked, the broken connection would be another one that fn uses.
 		return sessionEnded{err, false}
 	}
 	return afterRollback(err, failed)
@@ -189,7 +190,7 @@ func InTxOf[T SQLTx](ctx context.Context, begin func(context.Context) (T, error)
 type sqlTx[T SQLTx] struct {
 	own   T
 	began context.Context
-	ended bool // an ORM runs its rollback hooks even if the transaction has ended
+	ended bool // prevents a rollback after the end, for which an ORM would still run its rollback hooks
 }
 
 func (tx *sqlTx[T]) Exec(ctx context.Context, query string, args ...any) error {

@@ -38,7 +38,7 @@ const (
 	caseLostUpdate        = 38 // Sealing prevents a lost update. Without --authority, two lines first show the loss.
 	caseIndependence      = 56 // One resource's mark does not affect another's.
 	caseColumns           = 57 // --columns exempts only the other columns.
-	caseInsert            = 58 // --allow-insert exempts only resources that were never claimed.
+	caseInsert            = 58 // --allow-insert exempts only resources that have no mark yet.
 	caseMaintenance       = 59 // Maintenance lasts one transaction, keeps the mark, and is recorded.
 	caseEviction          = 60 // A stalled holder is evicted, and its successor commits.
 	casePruning           = 61 // After a prune, live leases are accepted and a late holder is rejected.
@@ -78,11 +78,11 @@ func (r *run) races() {
 			Expected: "B's value, and B's mark", Seen: "the same", OK: true}
 		for n := 0; n < races && result.OK; n++ {
 			resource := r.Resource
-			if !r.Owners { // the writers also race to create the mark
+			if !r.Owners { // use a new resource each time, so that the writers also race to create the mark
 				resource += fmt.Sprintf("/race-%d", n+1)
 			}
 			a := r.acquire(resource, "A")
-			r.introduce(a) // otherwise A's write could never win
+			r.introduce(a) // a guard that confirms tokens would otherwise always reject A's ended lease
 			b := r.acquire(resource, "B")
 			late, value := r.newValue(), r.newValue()
 			var older, newer error

@@ -7,9 +7,9 @@ import (
 	"github.com/highwater/highwater/fence"
 )
 
-// checksRows reports whether the scratch data requires a token of its own resource. A cooperative SQL guard checks only
-// the tokens that it is given. If the guard is broken, its level does not tell whether tables are guarded too, but the
-// run fails for that level anyway.
+// checksRows reports whether the guard rejects a write to the scratch data that lacks the token of its resource. A
+// cooperative SQL guard does not: it checks only the tokens that it is given. If the guard is broken, its level does
+// not tell whether tables are guarded too, but the run fails for that level anyway.
 func (r *run) checksRows() bool {
 	hasGuardedTables := r.report.Level != fence.LevelCooperative && r.report.Level != fence.LevelNone
 	return !r.report.Cooperative || hasGuardedTables

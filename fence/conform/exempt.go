@@ -148,7 +148,8 @@ func (r *run) exemptions() {
 	r.operations(table)
 }
 
-// steps runs each step with value in place of {value}. Only a token may move the mark.
+// steps runs each step on resource, with value in place of {value}, and checks the result. It expects the mark to
+// change only in a step that presents a token.
 func (r *run) steps(resource, value string, steps []exemptStep) {
 	for _, s := range steps {
 		write := func() error { return r.write(s.sql, resource, value, s.tokens...) }
@@ -164,8 +165,8 @@ func (r *run) steps(resource, value string, steps []exemptStep) {
 	}
 }
 
-// firstClaim claims a resource while an insert without a token is open. The row must not appear after the claim
-// has returned, because the holder may have read by then.
+// firstClaim seals a resource that has no mark while an insert without a token is open. The row must not appear after
+// the seal has returned, because the holder may have read by then.
 func (r *run) firstClaim(t exemptTarget) {
 	const what = "A makes the first claim during an insert without a token"
 	a := r.acquire(r.Resource+"/first-claim", "A")

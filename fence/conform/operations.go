@@ -7,7 +7,8 @@ import (
 	"github.com/highwater/highwater/fence"
 )
 
-// operations checks each list of guarded operations that a table has.
+// operations gives the scratch table each value of --operations that the user's tables have, and checks that exactly
+// the listed operations need a token.
 func (r *run) operations(table *ExemptTable) {
 	lists := slices.SortedFunc(slices.Values(table.Operations), slices.Compare)
 	for _, guarded := range slices.CompactFunc(lists, slices.Equal) {

@@ -27,7 +27,7 @@ func (r *run) overlaps() {
 		return
 	}
 	if err := pending.Abort(r.ctx); errors.Is(err, errors.ErrUnsupported) {
-		r.observe(resource) // B's mark stays, and on some targets so does its value
+		r.observe(resource) // remember the new state: B's mark stays, and on some targets so does B's value
 		r.expectRejection(caseAbortedWrite, path, "A writes, after B began, raised the mark and gave up", resource, a)
 		a, b = r.acquirePair(resource, "")
 		r.expectWrite(caseFirstToken, path, "A writes", a)

@@ -11,9 +11,9 @@ import (
 
 // Pruner is a Target whose marks can be pruned.
 type Pruner interface {
-	// RehearsePruning prunes and then presents tokens, in a transaction that it rolls back, because the floor applies
-	// to the user's resources too. It returns the guard's response to each token, up to the first rejection. The error
-	// matches errors.ErrUnsupported if this guard cannot be pruned.
+	// RehearsePruning prunes and then presents tokens, in a transaction that it rolls back, because the new minimum
+	// mark would apply to the user's resources too. It returns the guard's response to each token, up to the first
+	// rejection. The error matches errors.ErrUnsupported if this guard cannot be pruned.
 	RehearsePruning(ctx context.Context, p Pruning) ([]error, error)
 }
 

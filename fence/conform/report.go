@@ -107,7 +107,7 @@ func (r Report) WriteText(w io.Writer) {
 	table.Flush()
 
 	list(w, "Findings and exemptions", r.Findings, func(f fence.Finding) string {
-		if f.Effect != fence.Note { // the effect already says that the finding matters
+		if f.Effect != fence.Note { // omit a prefix such as "warning: ", because the printed effect says as much
 			f.Text = strings.TrimPrefix(f.Text, string(f.Kind)+": ")
 		}
 		return fmt.Sprintf("%s: %s: %s", f.Effect, f.Subject, f.Text)

@@ -29,13 +29,14 @@ func (r *run) saveOriginal() error {
 	return nil
 }
 
-// rehearseRestore writes the user's value over itself. Nothing else is written until a path is known to restore it.
+// rehearseRestore writes the user's original value over itself, to find a path that can restore the value at the end.
+// If no path can, the run fails before it writes anything else.
 func (r *run) rehearseRestore() {
 	token := r.acquire(r.Resource, "A")
 	if r.mark(r.Resource).Number >= token.Number || r.err != nil {
 		return // everyPath reports a mark that is too high
 	}
-	r.introduce(token) // outlasts the wait of a new proxy, which a command would report as a rejection
+	r.introduce(token) // sit out a new proxy's start delay here; a user's command would report it as a rejection
 	const rule = `"read" must return only the value`
 	for _, path := range r.target.Paths() {
 		now, err := r.writeOriginal(path, token)
@@ -91,7 +92,7 @@ func (r *run) restore() (err error) {
 	if now, err := r.target.Read(r.ctx, r.Resource); err == nil && equal(now, r.original) {
 		return nil
 	}
-	// If the authority grants no lease, the last token still works unless another holder has written since.
+	// Ignore a failure to acquire a new lease: the last token still works, unless another holder has written since.
 	r.acquire(r.Resource, "B")
 	r.err = nil
 	for _, path := range r.target.Paths() {

@@ -98,7 +98,7 @@ type run struct {
 	lastToken   fence.Token       // the last token acquired
 	observed    map[string]string // each resource's value when it was last read
 	original    string            // the user's value before the run
-	blockedTime time.Duration     // see minBlockedTime
+	blockedTime time.Duration     // how long a writer must take to count as blocked by an open write
 }
 
 func (r *run) all() (err error) {
@@ -117,7 +117,8 @@ func (r *run) all() (err error) {
 		return err
 	}
 	omitted := "other resources, holders and names, deletion, open writes, exemptions"
-	if user, ok := r.target.(*userPaths); !ok || len(user.Target.Paths()) > 0 { // a proxy has no scratch data
+	// Suggest a run on scratch data, unless the guard is a proxy, which has none.
+	if user, ok := r.target.(*userPaths); !ok || len(user.Target.Paths()) > 0 {
 		omitted += ": run without --paths"
 	}
 	err = r.runCases(omitted,
@@ -162,7 +163,8 @@ func (r *run) acquirePair(resource, path string) (a, b fence.Token) {
 	return r.acquirePairAround(resource, path, func(fence.Token) {})
 }
 
-// writeAsFirst is acquirePair with a write by A. The write comes last, unless the guard requires A's lease to be live.
+// writeAsFirst acquires the lease for A and then for B, and expects a write by A on path to be accepted. A writes after
+// B's acquire, unless the guard requires A's lease to be live.
 func (r *run) writeAsFirst(reportedPath, path string) (a, b fence.Token) {
 	write := func(a fence.Token) { r.expectWrite(caseFirstToken, path, "A writes", a) }
 	if r.report.ConfirmsTokens {
@@ -173,7 +175,8 @@ func (r *run) writeAsFirst(reportedPath, path string) (a, b fence.Token) {
 	return a, b
 }
 
-// introduce seals a guard that confirms tokens, while the token's lease is live. Later writes show any failure.
+// introduce seals token while its lease is live, if the guard confirms tokens with the cluster. The guard then accepts
+// the token even after the lease has ended. A failure is ignored, because later writes reveal it.
 func (r *run) introduce(token fence.Token) {
 	if r.report.ConfirmsTokens {
 		_ = r.seal(token)
@@ -226,7 +229,8 @@ func (r *run) record(result Result) {
 	}
 }
 
-// recordNotAccepted records a step that had to succeed for its case to continue.
+// recordNotAccepted records a failed result for a preparatory step that returned err, without which its case cannot
+// continue.
 func (r *run) recordNotAccepted(number int, what string, err error) {
 	r.record(Result{Case: number, Path: r.mainPath(), What: what, Expected: "accepted", Seen: verdict(err)})
 }

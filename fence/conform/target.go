@@ -70,9 +70,9 @@ type Pending interface {
 	Abort(ctx context.Context) error
 }
 
-// Hold implements Opener.Open for a guard that calls a function between its check and its write. hold must run the
-// write, call inside from that function, and fail if inside does. inside blocks until Commit or Abort, and may be
-// called repeatedly. Abort leaves the mark raised.
+// Hold implements Opener.Open for a guard that runs a callback between checking the token and storing the data. The
+// function hold must perform the write, call inside from that callback, and fail if inside fails. inside blocks until
+// Commit or Abort, and may be called repeatedly. Abort leaves the mark raised.
 func Hold(hold func(inside func() error) error) (Pending, error) {
 	h := &heldWrite{entered: make(chan struct{}), resume: make(chan error, 1), finished: make(chan error, 1)}
 	wait := sync.OnceValue(func() error {

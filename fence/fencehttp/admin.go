@@ -15,8 +15,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// The paths of the admin API. Listing and changing marks needs the admin key. The other paths are open, because a
-// guarded write reveals or does as much.
+// The paths of the admin API. Listing and changing marks needs the admin key. The other paths need no key, because they
+// reveal or change no more than a guarded write can.
 const (
 	adminPrefix = "/.highwater/fence/"
 	sealPath    = adminPrefix + "seal"
@@ -106,7 +106,7 @@ func (p *Proxy) serveAdmin(w http.ResponseWriter, r *http.Request) error {
 		return nil
 	}
 	w.Header().Set("Cache-Control", "no-store")
-	// Writing fails only if the client has disconnected.
+	// Errors from writing the response are ignored: they occur only if the client has disconnected.
 	if text, ok := result.(textResponse); ok {
 		w.Header().Set("Content-Type", text.contentType)
 		w.WriteHeader(text.status)

@@ -22,12 +22,14 @@ type Authority interface {
 
 var errForbidden = &lease.Error{Code: lease.CodeForbidden}
 
-// promptConfirmation is shorter than a client's timeout. After a slower confirmation, a client that seems to have left
-// may have given up and sent a newer write, which its first write must not overwrite.
+// promptConfirmation is how long the cluster may take to confirm a token before a request whose client seems to have
+// left is dropped. It is shorter than a client's timeout. After a longer time, the client may have given up and sent a
+// newer write, which its first write must not overwrite.
 const promptConfirmation = 250 * time.Millisecond
 
-// confirm rejects a token that does not hold its resource's lease, if the proxy has an authority. It changes no mark.
-// A token that equals the mark is no exception: in a restored directory, that can be a stale holder's.
+// confirm asks the cluster, if the proxy has an authority, and rejects a token that does not hold its resource's lease.
+// It changes no mark. Even a token that equals the mark is confirmed: in a restored state directory, the mark can be a
+// stale holder's token.
 func (p *Proxy) confirm(ctx context.Context, t fence.Token) error {
 	if p.leases == nil {
 		return nil
@@ -35,7 +37,8 @@ func (p *Proxy) confirm(ctx context.Context, t fence.Token) error {
 	if err := p.gates.Check(t); err != nil { // this check needs no read of the cluster
 		return err
 	}
-	// net/http also cancels ctx if the client has only closed its sending side, and still awaits the response.
+	// Ask the cluster even if ctx is cancelled. net/http also cancels ctx if the client has only closed its sending
+	// side, and still awaits the response.
 	began := time.Now()
 	holds, err := p.leases.Holds(context.WithoutCancel(ctx), t.Resource, lease.Token(t.Number))
 	if holds && ctx.Err() != nil && time.Since(began) > promptConfirmation {
@@ -61,8 +64,9 @@ func (p *Proxy) confirm(ctx context.Context, t fence.Token) error {
 // recheckDelay is the pause between checks of a cluster that has not responded since the start.
 const recheckDelay = 10 * time.Second
 
-// checkAuthority reveals wrong credentials before the first write. It repeats a failed check, because the cluster may
-// start later, or learn the API key later. It logs each change of the result.
+// checkAuthority tries to read leases from the cluster after the start, so that wrong credentials are logged before the
+// first write. It repeats a failed attempt, because the cluster may start later, or learn the API key later. It logs
+// each change of the result.
 func (p *Proxy) checkAuthority(ctx context.Context) {
 	for logged := ""; ; {
 		err := p.readExamples(ctx)
@@ -73,7 +77,7 @@ func (p *Proxy) checkAuthority(ctx context.Context) {
 		case err == nil:
 			p.logger.Info("the cluster confirms tokens")
 			return
-		case errors.Is(err, errForbidden): // not repeated: the key may cover all names that are in use
+		case errors.Is(err, errForbidden): // do not retry: the API key may still allow all names that are really in use
 			p.logger.Error("the proxy's API key needs the permission read for every lease that a rule produces", "error", err)
 			return
 		case isCredentialError(err):
@@ -96,7 +100,8 @@ func isCredentialError(err error) bool {
 	return errors.Is(err, &lease.Error{Code: lease.CodeUnauthenticated}) || tlserror.RejectedCertificate(err) != nil
 }
 
-// readExamples reads one lease for each rule.
+// readExamples tests the proxy's access to the cluster. For each rule that needs a token, it reads the lease of one
+// name that the rule can produce.
 func (p *Proxy) readExamples(ctx context.Context) error {
 	for _, rule := range p.rules {
 		if rule.Exempt() {

@@ -38,7 +38,7 @@ type detachedBody struct {
 	open    context.Context
 	close   context.CancelCauseFunc
 	conn    atomic.Pointer[patientConn] // nil with a Config.Transport
-	watched *patientConn                // the connection whose end Read already watches
+	watched *patientConn                // the connection whose end already closes this body
 }
 
 func newDetachedBody(source io.Reader) *detachedBody {
@@ -73,7 +73,8 @@ func (b *detachedBody) Read(p []byte) (int, error) {
 	if conn != nil && conn != b.watched {
 		b.watched = conn
 		unwatch := context.AfterFunc(conn.reading, func() { b.close(errServiceGone) })
-		context.AfterFunc(b.open, func() { unwatch() }) // the connection may serve other requests
+		// Stop watching the connection when the body is closed, because other requests may reuse it.
+		context.AfterFunc(b.open, func() { unwatch() })
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -85,7 +86,8 @@ func (b *detachedBody) Read(p []byte) (int, error) {
 	return copy(p, b.buffer[:n]), err
 }
 
-// resume makes one read. Only the proxy's own transport is known to read on a goroutine of its own.
+// resume runs the coroutine for one read of the source, and returns the result. It does so on a new goroutine, unless
+// the caller is the proxy's own transport, whose goroutine is known not to be locked to a thread.
 func (b *detachedBody) resume(ownTransport bool) (int, error) {
 	if ownTransport {
 		n, err, _ := b.next()
@@ -97,7 +99,8 @@ func (b *detachedBody) resume(ownTransport bool) (int, error) {
 	return n, err
 }
 
-// reads yields the result of each read of source. If the body is closed meanwhile, another goroutine yields in its place.
+// reads is the body of the coroutine: it yields the result of each read of source. If the body is closed during a read,
+// another goroutine yields in its place, so that Read can return.
 func (b *detachedBody) reads(yield func(int, error) bool) {
 	var owed atomic.Bool // a yield is owed; whoever clears the flag must yield
 	gaveUp := make(chan struct{})
@@ -124,14 +127,15 @@ func (b *detachedBody) reads(yield func(int, error) bool) {
 	}
 }
 
-// Close leaves the client's body to the server.
+// Close makes Read return, even if it is blocked. It does not close the client's body, which the HTTP server does.
 func (b *detachedBody) Close() error {
 	b.close(http.ErrBodyReadAfterClose)
 	return nil
 }
 
-// abandon ends the read of an incomplete body, which must not outlive the handler. Unless hangUp is set, net/http then
-// reads some more of the body, because a client may look for its response only after it has sent everything.
+// abandon interrupts the read of an incomplete body and waits for it, because the read must not outlive the handler.
+// Unless hangUp is set, net/http then reads some more of the body, because a client may look for its response only
+// after it has sent everything.
 func (b *detachedBody) abandon(control *http.ResponseController, hangUp bool) {
 	b.close(http.ErrBodyReadAfterClose)
 	for reading := true; reading; {

@@ -17,7 +17,8 @@ const credentialsHeader = "Proxy-Authorization"
 // proxyCredentials returns a request's credentials, if they are meant for this proxy.
 func proxyCredentials(r *http.Request) (user, password string, found bool) {
 	for _, value := range r.Header.Values(credentialsHeader) {
-		basic := http.Request{Header: http.Header{"Authorization": {value}}} // net/http parses only this header
+		// Copy the value to Authorization, the only header that BasicAuth parses.
+		basic := http.Request{Header: http.Header{"Authorization": {value}}}
 		if user, password, _ := basic.BasicAuth(); user == proxyuser.Plain || strings.HasPrefix(user, proxyuser.Prefix) {
 			return user, password, true
 		}

@@ -54,7 +54,7 @@ func (t onceTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 				return
 			}
 			cancel(errNotResent)
-			if !isHTTP2(info.Conn) { // HTTP/1.1 writes a request before it checks the context
+			if !isHTTP2(info.Conn) { // cancelling is not enough: HTTP/1.1 writes a request before it checks the context
 				info.Conn.Close()
 			}
 		},

@@ -11,8 +11,9 @@ import (
 // responseGrace is how long the transport may take to read a response that arrived before a write failed.
 const responseGrace = time.Second
 
-// patientConn delays the error of a write. A service that refuses an upload can respond and reset the connection. If the
-// transport saw the failed write first, it would discard that response, and the outcome would be unknown.
+// patientConn is a connection to the service on which a failed Write returns late, so that the transport can read the
+// response first. A service that refuses an upload can respond and reset the connection. If the transport saw the
+// failed write first, it would discard that response, and the outcome would be unknown.
 type patientConn struct {
 	net.Conn // not *net.TCPConn, whose ReadFrom would bypass Write
 	halfCloser
@@ -56,8 +57,8 @@ func (c *patientConn) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// SetWriteDeadline switches the delay off. crypto/tls calls it before its closing alert, which the transport can send
-// while it has locked its pool.
+// SetWriteDeadline also makes a failed Write return at once, for as long as a deadline is set. crypto/tls sets a
+// deadline before its closing alert, which the transport can send while it has locked its pool.
 func (c *patientConn) SetWriteDeadline(t time.Time) error {
 	c.hurried.Store(!t.IsZero())
 	return c.Conn.SetWriteDeadline(t)

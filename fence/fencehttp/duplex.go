@@ -36,7 +36,7 @@ type endingBody struct {
 }
 
 func (b *endingBody) Read(p []byte) (int, error) {
-	if b.ended.Load() { // net/http may have closed the body by now
+	if b.ended.Load() { // do not read again, because net/http may have closed the body by now
 		return 0, io.EOF
 	}
 	n, err := b.ReadCloser.Read(p)

@@ -17,8 +17,8 @@ const (
 )
 
 func newLimiter(memory int64, logger hclog.Logger) *overload.Limiter {
-	// A forwarded request needs a second descriptor, and buffers for both connections and for copying between them.
-	// It is allowed four times the memory of a connection to a node.
+	// A forwarded request needs a second descriptor, and buffers for both connections and for copying between them. So
+	// it is allowed two descriptors, and four times the memory that a Highwater node allows for a connection.
 	connections := overload.ConnectionLimit((memory+3)/4, 2)
 	limits := overload.New(overload.Config{Connections: connections, Memory: memory, Logger: logger})
 	limits.Declare(adminBodySize, bulkDeleteSize, abandonedRequest, cutUpload)

@@ -45,13 +45,14 @@ func (p *Proxy) reviewLastStop() {
 // noteUnrecordedRequest notes that for one quarantine, the service may be running a request that no gate knows of.
 func (p *Proxy) noteUnrecordedRequest() { p.unrecordedUntil.Store(new(time.Now().Add(p.quarantine))) }
 
-// recordStop tells the next proxy what it need not wait for. Without these records it waits, so a failure is safe.
+// recordStop stores that the proxy has stopped in an orderly way, and that no request is still running, as far as each
+// is certain. Without these records the next proxy delays tokens, so a failure to store them is safe.
 func (p *Proxy) recordStop() {
 	now := time.Now()
 	if !now.Before(p.doubtUntil) {
 		_ = p.store.RecordStop(p.rules.String())
 	}
-	unguarded := p.unguarded.Load() // read first, because a request is noted before it leaves this count
+	unguarded := p.unguarded.Load() // read first, because a request sets unrecordedUntil before it leaves this count
 	inFlight, quarantined := p.gates.Activity()
 	until := p.unrecordedUntil.Load()
 	if unguarded == 0 && inFlight == 0 && len(quarantined) == 0 && (until == nil || !now.Before(*until)) {

@@ -78,8 +78,9 @@ func (p *Proxy) warnOfService(message string, r *http.Request) {
 	p.log.warn(message, fields...)
 }
 
-// watchForHang counts a request as overdue once the service has neither read from it nor responded for a quarantine,
-// and until stop is called. It replaces the request's body.
+// watchForHang logs a request and counts it as overdue once the service has neither read its body nor responded for as
+// long as a quarantine. The request counts until stop is called. watchForHang wraps the request's body to notice the
+// reads.
 func (p *Proxy) watchForHang(r *http.Request) (stop func()) {
 	method, path := r.Method, r.URL.Path
 	watching, cancel := context.WithCancel(context.Background())
@@ -101,7 +102,8 @@ func (p *Proxy) watchForHang(r *http.Request) (stop func()) {
 	}
 }
 
-// watchedBody restarts a timer that is still running after each read. The wait for the client does not count.
+// watchedBody restarts the timer of watchForHang after each read, unless the timer has fired. The time spent waiting
+// for the client does not count.
 type watchedBody struct {
 	io.ReadCloser
 	timer  *time.Timer

@@ -40,7 +40,8 @@ func (c *tlsConn) Read(b []byte) (int, error) {
 
 var errPlainHTTP = &lease.Error{Code: lease.CodeBadRequest, Detail: "the proxy's URL must begin with https://"}
 
-// explain logs why a handshake failed. A connection that only closes is a port check, and timeouts count as a limit.
+// explain logs why a TLS handshake failed. It ignores a connection that only closes, which is a port check, and a
+// timeout, which the limiter reports.
 func (c *tlsConn) explain(err error) {
 	network, _ := errors.AsType[*net.OpError](err)
 	switch {

@@ -106,7 +106,7 @@ func rejection(resp *http.Response, token fence.Token) error {
 	case apiErr.Code == lease.CodeStaleToken:
 		err = &fence.StaleTokenError{Resource: token.Resource, Token: token.Number,
 			HighWater: int64(apiErr.HighWater), Cause: apiErr}
-		if apiErr.HighWater == 0 { // the cluster refused the token, so the mark explains nothing
+		if apiErr.HighWater == 0 { // no mark rejected the token but the cluster did, so add the proxy's reason
 			err = fmt.Errorf("%s: %w", apiErr.Detail, err)
 		}
 	case apiErr.Code == lease.CodeTokenConflict:

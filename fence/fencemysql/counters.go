@@ -13,8 +13,9 @@ const (
 		"SUM(IF(Variable_name = 'Com_rollback', Variable_value, 0)) rollbacks, " +
 		"SUM(IF(Variable_name = 'Com_begin', Variable_value, 0)) begins"
 
-	// saveCounters must directly follow the claim. It does not use SET, which can void a claim. One JSON object costs the
-	// server less than namedColumns.
+	// saveCounters stores the named counters and the guard's claims in session variables. It must directly follow the
+	// presentation of the tokens. It does not use SET, which can void a claim. One JSON object costs the server less
+	// than namedColumns.
 	saveCounters = "SELECT JSON_OBJECTAGG(Variable_name, Variable_value), @fence_claims " +
 		"INTO @fence_counters, @fence_start " +
 		"FROM information_schema.SESSION_STATUS WHERE Variable_name IN (" + namedCounters + ")"
@@ -27,12 +28,14 @@ const (
 		"JSON_VALUE(@fence_counters, '$.COM_UNLOCK_TABLES') unlocks, " +
 		"SUBSTRING_INDEX(@fence_start, ';', 1) guard) saved"
 
-	// savedCommits takes the named counters out of the guard's transaction number. That number is twice the guard's sum
-	// of counters, plus 1 if autocommit is on, in which case the sum lacks two of the named counters.
+	// savedCommits is the number of committing statements that the session had sent before the block. It is the guard's
+	// sum of counters without the named counters. The guard's transaction number is twice that sum, plus 1 if
+	// autocommit is on, in which case the sum lacks two of the named counters.
 	savedCommits = "(saved.guard DIV 2 - saved.rollbacks - saved.begins - saved.unlocks - " +
 		"IF(saved.guard MOD 2, 0, saved.sets + saved.undone))"
 
-	// isCommitCounter matches the rest of the guard's sum, so it must leave out the same counters as the guard.
+	// isCommitCounter matches the counters of the statements that the guard takes for a commit. These are the counters
+	// in savedCommits, so it must leave out the same counters as the guard.
 	isCommitCounter = "LEFT(Variable_name, 4) = 'Com_' AND LEFT(Variable_name, 9) NOT IN ('Com_show_', 'Com_stmt_') " +
 		"AND Variable_name NOT IN (" + namedCounters + ", " + harmlessCounters + ")"
 	harmlessCounters = `'Com_admin_commands', 'Com_call_procedure', 'Com_change_db', 'Com_checksum', 'Com_compound_sql',

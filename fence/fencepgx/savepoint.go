@@ -31,8 +31,8 @@ func inSavepoint(ctx context.Context, db DB, options pgx.TxOptions, fn func(pgx.
 	if options != (pgx.TxOptions{}) {
 		return errors.New("options must be empty inside an open transaction; give them to that transaction")
 	}
-	// This savepoint encloses pgx's savepoints, whose names can equal the caller's. Its handle is never committed or
-	// rolled back, which would end the caller's transaction.
+	// Set a savepoint of our own around pgx's savepoints, whose names can equal the caller's. Never commit or roll back
+	// outer: that would end the caller's transaction.
 	outer, err := db.BeginTx(ctx, pgx.TxOptions{BeginQuery: "savepoint fence_block"})
 	if err != nil {
 		return err
@@ -42,7 +42,8 @@ func inSavepoint(ctx context.Context, db DB, options pgx.TxOptions, fn func(pgx.
 		ctx, done := cancel.Cleanup(ctx)
 		defer done()
 		_, failed := outer.Exec(ctx, end)
-		// The caller could commit the block's changes, unless the transaction has ended or is aborted.
+		// If the savepoint could not be ended and the transaction is still open, close the connection. The caller could
+		// otherwise commit the block's changes.
 		if conn := outer.Conn(); failed != nil && !conn.IsClosed() && conn.PgConn().TxStatus() == 'T' {
 			conn.Close(ctx)
 		}

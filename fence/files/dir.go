@@ -40,7 +40,8 @@ type guard struct {
 	Version int `json:"version"` // the version of the directory's format
 	// Least is the minimum mark, which applies to every resource.
 	Least lease.Token `json:"least"`
-	// Lost keeps the evidence of lost marks across a reset, until all marks are raised.
+	// Lost records that marks were lost, because a reset rewrites this file and so hides the other signs of that.
+	// Raising all marks clears it.
 	Lost bool `json:"lost,omitempty"`
 }
 

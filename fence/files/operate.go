@@ -40,7 +40,7 @@ func Install(dir string) error {
 	if err == nil {
 		return nil
 	}
-	if _, openErr := Open(dir); openErr != nil { // otherwise a concurrent install has succeeded
+	if _, openErr := Open(dir); openErr != nil { // clean up, unless a concurrent install has succeeded
 		for _, path := range missing {
 			_ = syscall.Rmdir(path) // succeeds only if the directory exists and is empty
 		}
@@ -70,10 +70,11 @@ func install(dir string) error {
 		if e.Name() == "lost+found" { // the root of a new volume
 			continue
 		}
-		// An interrupted install leaves empty directories.
+		// Accept the guard's own subdirectories if they are empty, as an interrupted install leaves them.
 		inside, err := os.ReadDir(filepath.Join(dir, e.Name()))
 		if err != nil || len(inside) > 0 || !slices.Contains(layout, e.Name()) {
-			if openErr != ErrNotInstalled { // a new minimum mark of 0 would admit stale tokens
+			if openErr != ErrNotInstalled {
+				// The guard is damaged. Reinstalling it with a minimum mark of 0 would admit stale tokens.
 				return hint.With(lease.BadRequest("target", "has %q, but %v", e.Name(), openErr), "%s", hint.Of(openErr))
 			}
 			return lease.BadRequest("target", "%s must be empty, or guarded already: it has %q", dir, e.Name())
@@ -273,7 +274,8 @@ func (d *Dir) raiseAll(ctx context.Context, to lease.Token) (raised int64, err e
 	}
 	defer unlock()
 	g, err := d.guard()
-	if err != nil && !errors.Is(err, ErrNotInstalled) { // the lock directory shows that there was a guard
+	// A missing guardFile is recreated below, because the lock directory shows that there was a guard.
+	if err != nil && !errors.Is(err, ErrNotInstalled) {
 		return 0, err
 	}
 	if g.Least < to {

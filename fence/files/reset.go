@@ -56,7 +56,7 @@ func (d *Dir) Reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, erro
 		if err != nil || g.Least != m.Token {
 			return false, err
 		}
-		// Rewriting the file would hide the evidence of lost marks, so record it.
+		// lostMarks relies on the time at which guardFile was written, so store its result before rewriting the file.
 		if g.Lost, err = d.lostMarks(g); err != nil {
 			return false, err
 		}

@@ -122,7 +122,7 @@ func bypassPrivileges(ctx context.Context, q sqlrows.Querier) ([]string, error) 
 	return []string{"ALTER", "DROP", "TRIGGER"}, err
 }
 
-// accounts reports who can bypass the guard, and who cannot present tokens.
+// accounts adds findings about the accounts that can bypass the guard, and those that cannot present tokens.
 func (v *inspection) accounts() error {
 	admins, err := administrators(v.ctx, v.conn)
 	if err != nil {

@@ -10,14 +10,15 @@ import (
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 )
 
-// openClaim is a transaction that has announced claims; see sql/announce.sql.
+// openClaim is an open transaction that has made its claims visible to other sessions through named locks; see
+// sql/announce.sql.
 type openClaim struct {
-	slot    string // the name of the slot's lock
+	slot    string // the named lock by which the session owns its row of fence.slots
 	session int64
 }
 
-// openClaims lists the transactions that have announced claims. It must run outside a transaction, so that the slots it
-// tests are free again at once.
+// openClaims lists the open transactions that have made their claims visible. It briefly locks rows of fence.slots to
+// test them, so it must run outside a transaction, which would keep those locks.
 func openClaims(ctx context.Context, conn *sql.Conn) (open []openClaim, err error) {
 	owned, err := sqlrows.Texts(ctx, conn,
 		"SELECT slot FROM fence.slots WHERE IS_USED_LOCK(CONCAT('fence', LPAD(slot, 4, '0'))) IS NOT NULL")
@@ -74,7 +75,8 @@ func blockers(ctx context.Context, conn *sql.Conn) (all []fence.Blocker, err err
 	if err != nil {
 		return nil, err
 	}
-	// Transactions that announce nothing, such as maintenance, are visible only while another waits for them.
+	// Also look for transactions that block a wait for a mark. Those that publish no claim, such as maintenance, can be
+	// found only in this way.
 	waitedFor, err := sqlrows.Texts(ctx, conn, dialect(`
 		/*M! SELECT t.trx_mysql_thread_id FROM information_schema.INNODB_LOCK_WAITS w
 		  JOIN information_schema.INNODB_LOCKS l ON l.lock_id = w.requested_lock_id
@@ -113,8 +115,8 @@ func blockers(ctx context.Context, conn *sql.Conn) (all []fence.Blocker, err err
 // committingSQL tests whether the session in a row of PROCESSLIST is committing.
 const committingSQL = "(STATE LIKE '%semi-sync%' OR STATE LIKE '%commit%' OR TRIM(INFO) LIKE 'COMMIT%') IS TRUE"
 
-// endCommitting replaces the command that ends a blocker while the blocker is committing, because the command would do
-// harm; see fence.evict.
+// endCommitting is shown instead of the KILL command for a blocking transaction that is committing, because killing it
+// would do harm; see fence.evict.
 const endCommitting = "(do not end it: it is committing, and may be waiting for a replica)"
 
 // longTransactions lists the transactions that hold locks and have outlasted the grace period.

@@ -75,7 +75,8 @@ func installations(all []guarded, database string) (cooperative, tables bool) {
 	return cooperative, tables
 }
 
-// cooperative reports the cooperative guards among the entries, or that the database has no guard at all.
+// cooperative adds a finding for each cooperative guard among the entries of fence.protected, or a finding that the
+// database has no guard at all.
 func (v *inspection) cooperative(entries []guarded) error {
 	for _, g := range entries {
 		if g.isCooperative() && g.schema != v.database {

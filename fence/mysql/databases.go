@@ -19,7 +19,8 @@ func currentDatabase(ctx context.Context, q sqlrows.Querier) (name string, err e
 	return name, err
 }
 
-// scopeOf returns the application's database that a default database stands for, or "" for the whole server.
+// scopeOf returns the database that a command applies to, given the connection's default database. The result is "",
+// for the whole server, if there is no default database or it is fence.
 func scopeOf(database string) string {
 	if database == "fence" {
 		return ""
@@ -29,8 +30,9 @@ func scopeOf(database string) string {
 
 func (t table) within(scope string) bool { return scope == "" || t.schema == scope }
 
-// withoutDropped reports and omits the entries whose database is gone, and the tables that are gone from a database
-// other than the inspected one. Those entries say nothing about the guard of the tables that remain.
+// withoutDropped returns the entries without those whose database is gone, or whose table is gone from a database other
+// than the inspected one. It adds a note for each omitted entry. Such entries say nothing about the guard of the tables
+// that remain.
 func (v *inspection) withoutDropped(entries []guarded) (remaining []guarded, err error) {
 	for _, g := range entries {
 		var dropped bool
@@ -137,7 +139,8 @@ func (u markUsers) onlyOthers(resource string) bool {
 	return len(u.own) > 0 && usersOf(u.own, resource) == nil && usersOf(u.others, resource) != nil
 }
 
-// checkReset refuses marks that other databases can use. Their writers may get tokens from another cluster.
+// checkReset fails if a table of another database can use one of the marks to be lowered. The writers of that table may
+// get tokens from another cluster.
 func (u markUsers) checkReset(marks []fence.NamedMark) error {
 	for _, m := range marks {
 		if others := usersOf(u.others, m.Resource); others != nil {

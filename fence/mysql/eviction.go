@@ -16,8 +16,8 @@ import (
 // graceSeconds is how long an older transaction may take before it is evicted, as in fence.take_over.
 const graceSeconds = 2
 
-// evicting calls raise, and after each lock timeout evicts the tokens below to, as fence.take_over does.
-// An empty resource stands for all.
+// evicting calls raise until it succeeds or a time limit passes. After each lock timeout, it ends the sessions that
+// hold resource with a token below to, as fence.take_over does. An empty resource stands for all.
 func evicting(ctx context.Context, conn *sql.Conn, resource string, to lease.Token, raise func() error) error {
 	const timeout = int(DefaultLockTimeout / time.Second)
 	wait, waited, limit := graceSeconds, 0, timeout
@@ -96,7 +96,7 @@ func whoBlocks(ctx context.Context, conn *sql.Conn, resource string) string {
 		strings.Join(commands, " ")
 }
 
-// eviction reports whether eviction is on.
+// eviction records in the inspection whether eviction is on, and adds a finding with the reason if it is off.
 func (v *inspection) eviction() error {
 	if v.to.Version == 1 || v.to.Version == 2 {
 		v.find(fence.Note, "guard", "version %d cannot evict a stalled holder; reinstall to upgrade", v.to.Version)
@@ -139,7 +139,7 @@ func noEvictTables(ctx context.Context, q sqlrows.Querier) ([]string, error) {
 		"SELECT IF(table_name = '', '', CONCAT(table_schema, '.', table_name)) FROM fence.no_evict ORDER BY 1")
 }
 
-// readEvictions adds the count of evictions and the blockers.
+// readEvictions sets s.Evictions and s.Blockers.
 func (s *State) readEvictions(ctx context.Context, db *sql.DB) error {
 	return onSession(ctx, db, DefaultLockTimeout, func(conn *sql.Conn) error {
 		err := conn.QueryRowContext(ctx, `SELECT COUNT(DISTINCT session, token) FROM fence.evictions

@@ -82,7 +82,7 @@ func (g guarded) storeExemptions() string {
 		literal(g.name), literal(string(text)), g.maintainedBy(), listed)
 }
 
-// movedColumn returns a listed column that another column may have replaced, or "".
+// movedColumn returns a column of --columns whose name may now belong to another column, as after a rename, or "".
 func (g guarded) movedColumn(ctx context.Context, conn *sql.Conn) (name string, err error) {
 	if len(g.Columns) == 0 {
 		return "", nil

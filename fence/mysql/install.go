@@ -44,7 +44,8 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 		if err := earlier.Apply((*fence.TableOptions)(&o)); err != nil {
 			return err
 		}
-		if err := run(ctx, conn, settings(o.LockTimeout)...); err != nil { // the timeout may have been kept
+		// Configure the session again, because Apply may have restored the earlier lock timeout.
+		if err := run(ctx, conn, settings(o.LockTimeout)...); err != nil {
 			return err
 		}
 		if g, err = preflight(ctx, conn, o); err != nil {
@@ -62,7 +63,7 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 			return before.restore(ctx, conn, explain(err))
 		}
 		now = sqlguard.Stored{TableOptions: fence.TableOptions(o)}
-		now.Writers = nil // the guard stores none for a table
+		now.Writers = nil // the guard does not store a table's writers
 		return nil
 	})
 	if err != nil {
@@ -198,7 +199,7 @@ func (g guarded) create(ctx context.Context, conn *sql.Conn, lockTimeout time.Du
 	if err != nil {
 		return err
 	}
-	// Recreating an object would fail the writers that use it meanwhile.
+	// Skip the objects that exist unchanged. Recreating an object would fail the writers that use it meanwhile.
 	exists := func(s statement) bool { return s.creates != nil && slices.Contains(existing, *s.creates) }
 	if err := apply(ctx, conn, slices.DeleteFunc(dialect.schema(lockTimeout), exists)); err != nil {
 		return err
@@ -210,7 +211,8 @@ func (g guarded) create(ctx context.Context, conn *sql.Conn, lockTimeout time.Du
 	if err := apply(ctx, conn, append(all, g.activate(slices.DeleteFunc(triggers, exists))...)); err != nil {
 		return err
 	}
-	// A restored dump has every table, but not the guard's account and its privileges.
+	// Grant the guard's account its privileges on all guarded tables again. A restored dump has every table, but not
+	// that account and its privileges.
 	tables, err := protected(ctx, conn)
 	if err != nil {
 		return err
@@ -223,14 +225,15 @@ func (g guarded) create(ctx context.Context, conn *sql.Conn, lockTimeout time.Du
 	return dropUnusedMaintainers(ctx, conn)
 }
 
-// apply runs the statements of an installation, and names the option that one of them has refused.
+// apply runs the statements of an installation. If a statement that validates an option fails, the error names that
+// option.
 func apply(ctx context.Context, conn *sql.Conn, statements []statement) error {
 	for _, s := range statements {
 		err := run(ctx, conn, s.all()...)
 		switch n := errorNumber(err); {
 		case s.option != "" && n > 0 && n != errLockTimeout:
 			return lease.BadRequest(s.option, "%s: %v", s.requirement, err)
-		case s.standIn != nil && n > 0 && explain(err) == err: // neither a lock nor a privilege
+		case s.standIn != nil && n > 0 && explain(err) == err: // a trigger failed, and not for a lock or a privilege
 			return lease.BadRequest("resource", "must have types only in CAST(), and no unknown columns: %v", err)
 		case err != nil:
 			return err

@@ -29,7 +29,7 @@ func missing(ctx context.Context, q sqlrows.Querier) error {
 	return ErrNotInstalled
 }
 
-// lostMarks reports marks that were lost and have not been raised since.
+// lostMarks adds a finding if marks were lost and have not been raised since.
 func (v *inspection) lostMarks() error {
 	rows, err := sqlrows.Texts(v.ctx, v.conn, "SELECT 1 FROM fence.lost")
 	if len(rows) > 0 {

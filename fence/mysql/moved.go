@@ -9,11 +9,13 @@ import (
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 )
 
-// Triggers follow a renamed table, and keep their names. So after a swap, the replaced table has the triggers whose names
-// the new table needs. Only Install can drop them: MySQL cannot prepare DROP TRIGGER, so a script can name no trigger
-// that it has looked up, and drop none on a condition.
+// This file handles a swap, in which a guarded table is renamed and another table takes its name. Triggers follow a
+// renamed table, and keep their names. So after a swap, the replaced table has the triggers whose names the new table
+// needs. Only Install can drop them: MySQL cannot prepare DROP TRIGGER, so a script can name no trigger that it has
+// looked up, and drop none on a condition.
 
-// dropMovedTriggers frees the triggers' names after a swap. It returns the tables that had them.
+// dropMovedTriggers drops the triggers that were installed under t's name, but have followed a renamed table. It
+// returns the tables that had them.
 func (t table) dropMovedTriggers(ctx context.Context, conn *sql.Conn) (replaced []table, err error) {
 	type trigger struct{ name, table string }
 	moved, err := sqlrows.Collect(ctx, conn, func(r *trigger) []any { return []any{&r.name, &r.table} },
@@ -32,13 +34,15 @@ func (t table) dropMovedTriggers(ctx context.Context, conn *sql.Conn) (replaced 
 	return replaced, nil
 }
 
-// movedTriggers completes a SELECT of the triggers that were installed under the table's name, and are on another table.
+// movedTriggers returns the FROM and WHERE clauses that find the triggers that were installed under the table's name,
+// but are now on another table.
 func (t table) movedTriggers() string {
 	return " FROM information_schema.TRIGGERS WHERE TRIGGER_SCHEMA = " + t.schemaSQL() +
 		" AND EVENT_OBJECT_TABLE <> " + literal(t.name) + "\n  AND " + t.isOwnTrigger()
 }
 
-// isOwnTrigger is a condition on information_schema.TRIGGERS, like [table.ownsTrigger].
+// isOwnTrigger returns a condition on information_schema.TRIGGERS that matches the names of the guard's triggers for t.
+// It is [table.ownsTrigger] in SQL.
 func (t table) isOwnTrigger() string {
 	var names []string
 	for _, name := range t.triggerNames() {
@@ -47,15 +51,17 @@ func (t table) isOwnTrigger() string {
 	return "CAST(TRIGGER_NAME AS BINARY) IN (" + strings.Join(names, ", ") + ")"
 }
 
-// replacedRefusal stops an installation's script if the replaced table still has the triggers.
+// replacedRefusal returns statements that fail an installation's script if the triggers named after t are still on a
+// table that t has replaced.
 func (t table) replacedRefusal() []statement {
 	why := "SELECT (SELECT CONCAT('fence refused: table was replaced; first run highwater fence uninstall --table ', " +
 		"TRIGGER_SCHEMA, '.', " + literal(t.name) + ")" + t.movedTriggers() + " LIMIT 1) INTO @fence_why"
 	return append([]statement{{sql: why}}, refuseIfWhy...)
 }
 
-// renamedRefusal stops an uninstallation's script that would leave the table guarded under an earlier name. If the
-// table's own triggers have moved too, tables have exchanged their names, and each table needs that script.
+// renamedRefusal returns statements that fail an uninstallation's script if t was renamed, and so would keep the
+// triggers of its earlier name. They pass if the triggers named after t have moved to another table: the tables have
+// then exchanged their names, and each needs such a script.
 func (t table) renamedRefusal() []statement {
 	why := "SELECT (SELECT 'fence refused: table was renamed; uninstall it under its earlier name, which highwater fence status lists'" +
 		"\n  FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = " + t.schemaSQL() + " AND EVENT_OBJECT_TABLE = " + literal(t.name) +

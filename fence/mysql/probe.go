@@ -25,7 +25,7 @@ import (
 type Prober struct {
 	core
 	db       *sql.DB   // opens a new connection for every write
-	conn     *sql.Conn // for setup and cleanup; holds the lock
+	conn     *sql.Conn // for setup and cleanup; holds the lock that excludes other conformance checks
 	created  bool
 	database string // the user's database, if the configuration names one
 }
@@ -33,8 +33,8 @@ type Prober struct {
 // core provides the methods that all SQL databases share.
 type core = sqlprobe.Core
 
-// Probe connects to a server that has a guard, as an administrator. Writing fails with [fence.ErrBusy] while another
-// check is running on the server.
+// Probe connects to a server that has a guard, as an administrator. The Prober's writes fail with [fence.ErrBusy] while
+// another conformance check is running on the server.
 func Probe(ctx context.Context, config *driver.Config) (*Prober, error) {
 	config = config.Clone()
 	config.MultiStatements = true // for the path of several statements at once
@@ -96,8 +96,8 @@ func (p *Prober) connection(ctx context.Context) (*sql.Conn, error) {
 	return conn, err
 }
 
-// lock excludes other checks until the connection closes. It waits briefly, because the server may not have noticed yet
-// that the previous check has disconnected.
+// lock takes a named lock that excludes other conformance checks until the connection closes. It waits briefly, because
+// the server may not have noticed yet that the previous check has disconnected.
 func (p *Prober) lock(ctx context.Context) error {
 	var mine bool
 	if err := p.conn.QueryRowContext(ctx, "SELECT GET_LOCK('fence_verify', 2)").Scan(&mine); err != nil {
@@ -139,7 +139,7 @@ func (p *Prober) create(ctx context.Context) error {
 		return explain(err)
 	}
 	if cooperative, tables := installations(registered, p.database); cooperative && !tables {
-		return nil // the scratch table has no triggers, like the application's tables
+		return nil // under a cooperative guard alone, the scratch table gets no triggers either
 	}
 	if err := guardScratch(ctx, conn, guarded{table: probed, resource: "resource"}); err != nil {
 		return err
@@ -148,7 +148,8 @@ func (p *Prober) create(ctx context.Context) error {
 	return explain(run(ctx, conn, "INSERT INTO fence.protected VALUES ('fence_verify', 'probe', 'resource')"))
 }
 
-// guardScratch guards one of the check's tables, using the procedures as they are installed.
+// guardScratch creates the guard's triggers on a scratch table of the conformance check. It leaves the guard's
+// procedures as they are installed.
 func guardScratch(ctx context.Context, conn *sql.Conn, g guarded) error {
 	triggers, err := g.triggers()
 	if err != nil {

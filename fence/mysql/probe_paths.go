@@ -52,7 +52,8 @@ func writePaths(localInfile bool) []sqlprobe.Path {
 	return paths
 }
 
-// updateInScript always reports one row, because the driver returns only the last statement's count.
+// updateInScript sends an UPDATE in the middle of a query with several statements. It always reports one written row,
+// because the driver returns only the last statement's count.
 func updateInScript(ctx context.Context, tx sqlprobe.Tx, resource, value string) (int64, error) {
 	update := strings.NewReplacer("{r}", literal(resource), "{v}", literal(value)).Replace(updateLast)
 	_, err := tx.(probeTx).ExecContext(ctx, "DO 1; "+update+"; DO 2")

@@ -60,8 +60,8 @@ type statement struct {
 	option, requirement string
 }
 
-// all returns the statement, preceded by a statement that drops its object. Wherever the sequence is interrupted, a
-// guarded table has a full set of triggers.
+// all returns the SQL to run for s: a DROP of the object that s creates, if any, and then s itself. A stand-in trigger
+// exists in between, so a guarded table has a full set of triggers wherever the sequence is interrupted.
 func (s statement) all() []string {
 	switch {
 	case s.creates == nil:
@@ -152,7 +152,7 @@ func folded(text string) string { return strings.Join(strings.Fields(text), " ")
 // Trigger bodies come from SHOW CREATE TRIGGER, because information_schema rewrites literals, such as N'x' to 'x'.
 // Triggers whose table has been replaced by a view are skipped: showing one crashes MariaDB 10.11.
 func objects(ctx context.Context, q sqlrows.Querier, schema string) ([]object, error) {
-	dialect, err := dialectOf(ctx, q) // some clients send comments unchanged
+	dialect, err := dialectOf(ctx, q) // to resolve version comments, which some clients leave in the stored text
 	if err != nil {
 		return nil, err
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Reported counts the statements of an account that report mode allowed.
+// Reported counts an account's statements that report mode allowed and enforcement would have rejected.
 type Reported struct {
 	Table      string    `json:"table"`
 	Account    string    `json:"account"` // includes the client's host
@@ -27,7 +27,7 @@ type State struct {
 	Marks   int64       `json:"marks"`   // resources that have a mark
 	Highest lease.Token `json:"highest"` // see Floor
 	Least   lease.Token `json:"least"`   // the minimum mark, for names that have none
-	// Reported covers the tables in report mode.
+	// Reported counts the statements that enforcement would have rejected, for the tables in report mode.
 	Reported []Reported `json:"reported,omitempty"`
 	// Maintenance holds the latest 20 entries of the maintenance log, newest first.
 	Maintenance []Maintenance `json:"maintenance,omitempty"`

@@ -79,7 +79,7 @@ func (t table) refusals(keep fence.Keep) []statement {
 		fence.KeepMode: fmt.Sprintf("SELECT 1 FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %s "+
 			"AND EVENT_OBJECT_TABLE = %s AND INSTR(ACTION_STATEMENT, %s)", schema, literal(t.name), literal("CALL "+reportRow)),
 	})
-	check("prefixes", map[fence.Keep]string{ // the record of a table that has lost its triggers
+	check("prefixes", map[fence.Keep]string{ // finds report mode even if the table has lost its triggers
 		fence.KeepMode: "SELECT 1 FROM fence.prefixes JOIN fence.protected USING (table_schema, table_name)" + entry +
 			" AND NOT EXISTS (SELECT 1 FROM fence.watched" + entry + ")",
 	})

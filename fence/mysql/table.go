@@ -126,14 +126,15 @@ func unfitServer(ctx context.Context, q sqlrows.Querier) (string, error) {
 	return why.String, err
 }
 
-// unfitQuery returns sql/unfit.sql for the table. schema is an SQL expression.
+// unfitQuery returns the query of sql/unfit.sql for this table, which selects the reason why the table cannot be
+// guarded. schema is an SQL expression.
 func (g guarded) unfitQuery(schema string) string {
 	return strings.NewReplacer("p_schema", schema, "p_table", literal(g.name),
 		"p_columns", literal(g.guardedColumns())).Replace(unfitFor(g.Operations))
 }
 
-// unfitFor completes sql/unfit.sql, without its comment. A foreign key's action is harmless if what it does to a row
-// needs no token.
+// unfitFor returns the query of sql/unfit.sql with its placeholders filled in for the given guarded operations. The
+// query allows a foreign key's action if what it does to a row needs no token.
 func unfitFor(operations []string) string {
 	const inert = "'RESTRICT', 'NO ACTION'"
 	onUpdate, onDelete, deletes := inert, inert, "DELETE_RULE = 'CASCADE'"

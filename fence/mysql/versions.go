@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// expected returns the shared objects of an intact guard of the given version. The objects are known only by their
-// checksums, so each is taken from have if it matches. Otherwise it has no body.
+// expected returns the procedures and triggers that the database fence has in an intact guard of the given version.
+// Only their checksums are recorded, so each object is taken from have if its checksum matches. Otherwise it is
+// returned without a body, and so differs from have.
 func (d dialect) expected(installed int, lockTimeout time.Duration, have []object) (want []object) {
 	recorded, found := d.recordedChecksums(installed), checksums(have, lockTimeout)
 	for _, key := range slices.Sorted(maps.Keys(recorded)) {

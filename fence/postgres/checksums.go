@@ -55,7 +55,7 @@ func normalize(body string) string {
 		switch text[0] {
 		case '\'', '"':
 			return text
-		case '$': // a comment here could hold a format directive
+		case '$': // keep comments in the template, because they could hold a format directive
 			return strings.Join(strings.Fields(text), " ")
 		}
 		return " "

@@ -18,7 +18,8 @@ import (
 // ErrNotInstalled means that the database has no guard.
 var ErrNotInstalled = hint.With(errors.New("the database has no guard"), "run highwater fence install")
 
-// errNoData is fence._forgot's error, for commands that only read.
+// errNoData means that the guard was copied without its marks and settings. Commands that only read return it where the
+// SQL function fence._forgot would fail.
 var errNoData = lost.Error(ErrNotInstalled, "the guard was copied here without its data")
 
 // errDropped means that the guard's functions remain, but not all of its tables.

@@ -38,9 +38,10 @@ func Install(ctx context.Context, conn *pgx.Conn, options InstallOptions) (Inspe
 	if err := before.Apply((*fence.TableOptions)(&options)); err != nil {
 		return Inspection{}, before.Explain(keep, err)
 	}
-	options.Keep = 0 // the kept options are applied, so the script must refuse nothing
+	options.Keep = 0 // Apply has copied the kept options, so the script need not check them
 	lost, err := runInstaller(ctx, conn, "SET LOCAL fence.upgrades_alone = on;\n"+options.installSQL())
-	if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Code == "TF000" { // see upgrade_locks.sql
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Code == "TF000" {
+		// The upgrade must run in a transaction of its own; see upgrade_locks.sql.
 		lost, err = upgradeThenInstall(ctx, conn, options)
 	}
 	if err != nil {
@@ -65,9 +66,9 @@ func Install(ctx context.Context, conn *pgx.Conn, options InstallOptions) (Inspe
 	return report, hint.With(err, "run the installation again")
 }
 
-// losses are what an installation has taken away.
+// losses lists the privileges that an installation has revoked, and the tables that it has left unguarded.
 type losses struct {
-	privileges []fence.Finding // see revoked.sql
+	privileges []fence.Finding // a finding for each role that has lost a privilege; see revoked.sql
 	tables     []string        // the names of replaced tables, which are no longer guarded; see protect.sql
 }
 
@@ -83,8 +84,9 @@ func runInstaller(ctx context.Context, conn *pgx.Conn, sql string) (lost losses,
 	return lost, err
 }
 
-// upgradeThenInstall takes one lock in each of two transactions, so that writers cannot deadlock with it. In between, the
-// table is in the same state as the other guarded tables are after any upgrade.
+// upgradeThenInstall upgrades the schema fence in one transaction, and guards the table in a second. Each takes only
+// one lock, so that writers cannot deadlock with it. In between, the table is in the same state as the other guarded
+// tables are after any upgrade.
 func upgradeThenInstall(ctx context.Context, conn *pgx.Conn, options InstallOptions) (losses, error) {
 	upgrade, err := runInstaller(ctx, conn, options.upgradeSQL())
 	if err != nil {
@@ -102,7 +104,8 @@ func upgradeThenInstall(ctx context.Context, conn *pgx.Conn, options InstallOpti
 	return lost, nil
 }
 
-// confirm checks a committed installation and samples its resource names.
+// confirm returns the inspection of an installation that has just committed, with the resource names of a few rows as
+// samples.
 func confirm(ctx context.Context, conn *pgx.Conn, options InstallOptions) (Inspection, error) {
 	if options.Cooperative {
 		return Verify(ctx, conn)

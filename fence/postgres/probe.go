@@ -23,7 +23,7 @@ type Prober struct {
 	core
 	config *pgx.ConnConfig
 	conn   *pgx.Conn
-	locker *pgx.Conn // holds the lock that excludes other checks
+	locker *pgx.Conn // holds the lock that excludes other conformance checks
 	server int       // the server's version, such as 150018
 	made   bool
 }
@@ -31,8 +31,8 @@ type Prober struct {
 // core provides the methods that all SQL databases share.
 type core = sqlprobe.Core
 
-// Probe connects to a database that has a guard. Writing requires the permissions of [Install], and fails with
-// [fence.ErrBusy] while another check is running in the database.
+// Probe connects to a database that has a guard. The Prober's writes require the permissions of [Install], and fail
+// with [fence.ErrBusy] while another conformance check is running in the database.
 func Probe(ctx context.Context, config *pgx.ConnConfig) (*Prober, error) {
 	p := &Prober{config: config}
 	var super bool
@@ -67,8 +67,8 @@ func (p *Prober) connection(ctx context.Context) (*pgx.Conn, error) {
 	return conn, p.lock(ctx)
 }
 
-// lock excludes other checks from the database. It keeps a transaction open, because behind a pooler a session
-// lock would stay with a shared server connection.
+// lock excludes other conformance checks from the database. It keeps a transaction open, because behind a pooler a
+// session lock would stay with a shared server connection.
 func (p *Prober) lock(ctx context.Context) (err error) {
 	p.unlock(ctx)
 	if p.locker, err = Connect(ctx, p.config); err != nil {
@@ -302,7 +302,7 @@ func (p *Prober) RaisedBy(ctx context.Context, resource string) (role string, wr
 		wrote = append(wrote, names...)
 	}
 	if wrote != nil {
-		wrote = append(wrote, "every table") // as access.sql has it for superusers
+		wrote = append(wrote, "every table") // matches the entry that access.sql lists for a superuser
 	}
 	return role, wrote, nil
 }

@@ -102,14 +102,15 @@ func (tx pruneTx) RaiseFloor(ctx context.Context, from, to lease.Token, keep []s
 	if err != nil {
 		return err
 	}
-	// This lock waits for open first claims, and keeps new first claims out.
+	// This lock waits for open transactions that are creating a resource's first mark, and keeps new ones out.
 	if _, err := tx.Exec(ctx, "lock table fence.settings in exclusive mode"); err != nil {
 		return err
 	}
 	if err := tx.lockFloor(ctx, from); err != nil {
 		return err
 	}
-	// The marks come first, because a logical subscriber lifts a new mark to its floor.
+	// Insert the marks before raising the minimum mark. A subscriber of logical replication raises each new mark to its
+	// minimum mark.
 	_, err = tx.Exec(ctx, `
 		insert into fence.high_water (resource, token) select name, $2 from unnest($1::text[]) name
 		where octet_length(name) <= 512

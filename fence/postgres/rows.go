@@ -45,7 +45,7 @@ func rowsOf(ctx context.Context, config *pgx.ConnConfig, table, query string, wi
 	if err != nil {
 		return nil, err
 	}
-	for _, setting := range settings { // the settings of the trigger function
+	for _, setting := range settings { // evaluate the expression with the same settings as the trigger function
 		name, value, _ := strings.Cut(setting, "=")
 		if _, err := tx.Exec(ctx, "select set_config($1, $2, true)", name, value); err != nil {
 			return nil, err

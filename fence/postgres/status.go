@@ -54,7 +54,7 @@ func Status(ctx context.Context, conn *pgx.Conn) (s State, err error) {
 		if err != nil {
 			return err
 		}
-		if s.Highest == 0 { // after DROP SCHEMA, nothing distinguishes a reinstalled guard from a new guard
+		if s.Highest == 0 { // only a note: after DROP SCHEMA, a reinstalled guard looks like a new guard
 			s.Findings = append(s.Findings, fence.Finding{Effect: fence.Note, Subject: "guard",
 				Text: "has no marks; if this database has had any, run highwater fence raise TARGET --from-authority"})
 		}

@@ -18,10 +18,10 @@ var (
 		select substring(c from '^lock_timeout=(.*)')::interval as timeout from pg_proc f, unnest(f.proconfig) c
 		 where f.pronamespace = to_regnamespace('fence') and f.proname = 'enter' and c ~ '^lock_timeout='`
 
-	// entrySQL takes an expression for the table's OID. A table that has replaced another table is found by the name in
-	// the replaced table's entry. Default writers are returned as null, so that they continue to follow the grants.
-	// Earlier releases and calls of fence.protect do not record whether writers were named; see writersSQL. Their list
-	// counts as the default if it has the table's owner and only roles with a grant.
+	// entrySQL reads a table's stored options, given an expression for its OID. A table that has replaced another table
+	// is found by the name in the replaced table's entry. Default writers are returned as null, so that they continue
+	// to follow the grants. Earlier releases and calls of fence.protect do not record whether writers were named; see
+	// writersSQL. Their list counts as the default if it has the table's owner and only roles with a grant.
 	entrySQL = `
 		select p.resource, p.mode, x.guarded_columns, x.allow_insert is true as allow_insert,
 		       nullif(x.maintainers, '{}') as maintainers, x.evict is false as no_evict,
@@ -58,7 +58,8 @@ UPDATE fence.protected SET writers = format('[%[1]s:%%s]=%%s', %[1]s + cardinali
  WHERE root::oid = %[2]s AND array_lower(writers, 1) = 1`, first, tableOID)
 }
 
-// readableSQL is false if there is no guard, or if the installation is going to refuse this role.
+// readableSQL tests whether the stored options can be read. It is false if there is no guard, or if the installation is
+// going to refuse this role.
 const readableSQL = `current_setting('fence.there')::boolean
 	and (select pg_has_role(nspowner, 'USAGE') from pg_namespace where nspname = 'fence')`
 

@@ -26,7 +26,8 @@ func Uninstall(ctx context.Context, conn *pgx.Conn, table string, dropMarks bool
 	return uninstall(ctx, conn, table, unprotectSQL(dropMarks), dropMarks)
 }
 
-// findTable records a table's name and what it means on the caller's search path, for installedName.
+// findTable returns SQL that stores a table's name, its OID and the caller's search path in settings of the
+// transaction, for installedName.
 func findTable(table string) string {
 	return setTable("pg_catalog.to_regclass("+literal(table)+")::pg_catalog.oid") +
 		"SELECT pg_catalog.set_config('fence.name', " + literal(table) + ", true),\n" +
@@ -43,7 +44,7 @@ const installedName = `coalesce(fence._name(` + tableOID + `), (
 
 func unprotectSQL(dropMarks bool) string {
 	statement := "SELECT fence.unprotect(" + installedName + ")"
-	if dropMarks { // the last table may have been uninstalled earlier
+	if dropMarks { // skip this if no table is left, as when the last was uninstalled earlier
 		statement += " WHERE EXISTS (SELECT FROM fence.protected)"
 	}
 	return statement
@@ -87,7 +88,7 @@ func UninstallCooperativeAndTable(ctx context.Context, conn *pgx.Conn, table str
 		return err
 	case cooperative:
 		ofDatabase = "SELECT fence.uninstall_cooperative();\n"
-	case !dropMarks || table != "": // the marks alone may be dropped later
+	case !dropMarks || table != "": // a missing guard is no error if only the marks are to be dropped
 		return sqlguard.NotCooperative()
 	}
 	if table != "" {
@@ -113,7 +114,8 @@ func checkUninstall(ctx context.Context, conn *pgx.Conn) (cooperative bool, err 
 	return cooperative, err
 }
 
-// uninstall runs a statement about a table without the event triggers. table and statement may each be empty.
+// uninstall drops the guard's event triggers, and runs statement, which can refer to table as installedName. It then
+// restores the event triggers or, with dropMarks, drops the schema fence. table and statement may each be empty.
 func uninstall(ctx context.Context, conn *pgx.Conn, table, statement string, dropMarks bool) error {
 	var find string
 	if table != "" {

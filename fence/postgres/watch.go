@@ -13,8 +13,8 @@ import (
 // firstWatching is the first version of the guard that has sql/watch.sql.
 const firstWatching = 9
 
-// lostGuards says how to repair each table that is gone or lacks a trigger, and warns if writers would not notice such
-// a table.
+// lostGuards returns a finding, with the repair, for each guarded table that is gone or lacks a trigger. It adds a
+// warning if writers would not notice such a table.
 func lostGuards(ctx context.Context, tx pgx.Tx, report Inspection) (findings []fence.Finding, err error) {
 	type entry struct {
 		Name, Resource string

@@ -47,7 +47,8 @@ func code(least lease.Token) string {
 		"local least = '0'", "local least = '"+least.String()+"'").Replace(fenceLua)
 }
 
-// shortcoming returns what a library of an earlier release lacks, or "" for any other code.
+// shortcoming describes what the library lacks, if it is the unmodified library of an earlier release. For any other
+// code it returns "".
 func (l *library) shortcoming() string {
 	least, name := "local least = '"+l.least.String()+"'", "name="+l.name
 	if !strings.Contains(l.code, least) { // the code enforces a different minimum mark from the one in its name

@@ -11,15 +11,16 @@ import (
 	"github.com/highwater/highwater/fence/internal/lost"
 )
 
-// Redis flushes keys and functions separately, so the guard leaves two witnesses: the key intactKey, and a witness
-// library. The key without the guard's library shows that the minimum mark was lost; the witness library without the
-// key shows that the marks were lost. The check is skipped for a user whose ACL denies the key.
+// Redis flushes keys and functions separately. To notice the loss of either, the guard leaves two "witnesses": the key
+// intactKey, and an empty function library. The key without the guard's library shows that the minimum mark was lost;
+// the witness library without the key shows that the marks were lost. Losses are not detected for a user whose ACL
+// denies the key.
 const intactKey = "fence:intact"
 
 // witnessLibrary is the name of the witness library of the client's database.
 func witnessLibrary(rdb *goredis.Client) string { return fmt.Sprint("fencedb", rdb.Options().DB) }
 
-// witnesses says which witnesses a deployment has.
+// witnesses says which of the two signs of an earlier installation exist; see intactKey.
 type witnesses struct {
 	key, library bool
 	denied       bool // the key could not be read
@@ -54,8 +55,9 @@ func (d *deployment) missing(ctx context.Context) error {
 	return cmp.Or(err, ErrNotInstalled)
 }
 
-// witnessed calls install and leaves the witnesses. After a loss the key stays absent until Raise sets it. A loss is
-// noted before install, and a new guard after install, so that a failure neither hides a loss nor invents one.
+// witnessed calls install, and creates intactKey and the witness library. If marks or the minimum mark were lost, the
+// key stays absent until Raise sets it. A loss is recorded before install, and a new guard after install, so that a
+// failure neither hides a loss nor invents one.
 func (d *deployment) witnessed(ctx context.Context, install func() error) error {
 	code := fmt.Sprintf("#!lua name=%s\nredis.register_function('%[1]s', function() return 1 end)\n",
 		witnessLibrary(d.seed))
@@ -80,7 +82,7 @@ func (d *deployment) witnessed(ctx context.Context, install func() error) error 
 	return d.each(load)
 }
 
-// markIntact ends the report of lost marks.
+// markIntact sets intactKey again after a loss, so that the guard no longer reports its marks as lost.
 func (d *deployment) markIntact(ctx context.Context) error {
 	if t, err := d.witnesses(ctx); err != nil || !t.lostMarks() {
 		return err

@@ -16,7 +16,8 @@ var errSentinel = hint.With(errors.New("the address is a Sentinel, not the prima
 
 func (i info) sentinel() bool { return cmp.Or(i["redis_mode"], i["server_mode"]) == "sentinel" }
 
-// notPrimary returns an error for a Sentinel or a standalone replica. Any node of a cluster leads to the primaries.
+// notPrimary returns an error for a Sentinel or a standalone replica. It accepts a replica in a cluster, from which the
+// primaries can be found.
 func (i info) notPrimary() error {
 	switch {
 	case i.sentinel():

@@ -129,7 +129,8 @@ func (p *Prober) Seal(ctx context.Context, token fence.Token) error {
 	return refused(fenceredis.Seal(fence.WithToken(ctx, token), p.rdb))
 }
 
-// refused translates an error as conform.Target requires.
+// refused translates a guard's error, and makes an invalid request or a denied command match conform.ErrRefused. An
+// empty reply is no error.
 func refused(err error) error {
 	if err = fenceredis.Translate(err); err == goredis.Nil {
 		return nil

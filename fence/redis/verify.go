@@ -105,7 +105,7 @@ func (d *deployment) inspect(ctx context.Context, n node, r *Inspection) error {
 		{"appendfsync", "always", "a power failure loses acknowledged marks"},
 		{"no-appendfsync-on-rewrite", "no", "a power failure during a rewrite loses acknowledged marks"},
 	} {
-		// Some managed services deny CONFIG.
+		// Tolerate an error reply, because some managed services deny CONFIG.
 		got, err := n.ConfigGet(ctx, setting.name).Result()
 		switch value, ok := got[setting.name]; {
 		case err != nil && !isErrorReply(err):

@@ -10,7 +10,7 @@ import (
 
 var errFound = errors.New("found")
 
-// used reports whether the prefix has a resource's pointer.
+// used reports whether the prefix has ever had a writer, as the pointer object of any resource shows.
 func (s *Store) used(ctx context.Context) bool {
 	return s.list(ctx, markPrefix, func(key string) error {
 		if p, err := s.readPointer(ctx, key); err != nil || p.Nonce == "" {
@@ -21,7 +21,8 @@ func (s *Store) used(ctx context.Context) bool {
 }
 
 // lostMarks reports whether marks were lost since all marks were last raised. A writer creates the pointer before the
-// content, and the content's key holds its token. marked holds the key names of pointers that are known to exist.
+// content, so content without a pointer shows a loss, unless the token in its key is at most the minimum mark. marked
+// holds the key names of pointers that are known to exist.
 func (s *Store) lostMarks(ctx context.Context, guard pointer, marked map[string]bool) (bool, error) {
 	if guard.Lost {
 		return true, nil

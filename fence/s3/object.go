@@ -73,7 +73,7 @@ func (s *Store) remove(ctx context.Context, key string) error {
 // put writes an object if it has the given ETag or, for an empty ETag, does not exist. errLostRace means that the
 // condition failed (412) or that another request interfered (409); it does not imply that the object exists.
 func (s *Store) put(ctx context.Context, key string, content io.Reader, size int, etag string) error {
-	// Conditions apply to single requests.
+	// Disable multipart uploads, because the condition applies only to a single request.
 	options := minio.PutObjectOptions{DisableMultipart: true, ContentType: "application/octet-stream"}
 	if etag == "" {
 		options.SetMatchETagExcept("*")

@@ -116,7 +116,7 @@ func (p *Prober) Close() error {
 	return all
 }
 
-// refused marks an invalid token or name as a rejection.
+// refused makes the error for an invalid token or name match conform.ErrRefused. It returns other errors unchanged.
 func refused(err error) error {
 	if errors.Is(err, lease.ErrBadRequest) {
 		return errors.Join(conform.ErrRefused, err)

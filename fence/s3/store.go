@@ -56,7 +56,8 @@ type pointer struct {
 	Nonce string `json:"nonce"`
 	// Lost is set in the guard's object if the object had to be recreated, until all marks are raised.
 	Lost bool `json:"lost,omitempty"`
-	// Announced is set in the guard's object. It has the tokens that are waiting to replace a pointer, by resource.
+	// Announced is set in the guard's object. It has, by resource, the tokens of successors that have yet to replace
+	// the resource's pointer. Such a token already counts as the mark.
 	Announced map[string]int64 `json:"announced,omitempty"`
 
 	etag    string // the ETag of the object that the pointer was read from; empty if there was none
@@ -146,7 +147,8 @@ func effectiveMark(guard, p pointer, resource string) fence.Mark {
 	return p.Mark
 }
 
-// change swaps a resource's pointer with the token that ctx carries for it.
+// change applies edit to a resource's pointer and stores the result, if the guard admits the token that ctx carries for
+// the resource.
 func (s *Store) change(ctx context.Context, resource string, edit func(*pointer) error) error {
 	return writer.WithToken(ctx, resource, func(t fence.Token) error { return s.swap(ctx, t, edit) })
 }
@@ -158,7 +160,8 @@ func (s *Store) swap(ctx context.Context, t fence.Token, change func(*pointer) e
 		return err
 	}
 	for range maxRaces {
-		// In this order, a raise of all marks either finds the pointer or is seen here.
+		// Read the pointer before the guard's object. A concurrent raise of all marks then either finds the pointer, or
+		// its new minimum mark is seen here.
 		p, err := s.pointer(ctx, t.Resource)
 		if err != nil {
 			return err
@@ -257,7 +260,8 @@ func (s *Store) readPointer(ctx context.Context, key string) (p pointer, err err
 // readGuard reads the guard's object. Its ETag is empty if the guard is not installed.
 func (s *Store) readGuard(ctx context.Context) (pointer, error) { return s.readPointer(ctx, guardKey) }
 
-// putPointer stores a resource's pointer with putAt.
+// putPointer stores p as its resource's pointer, unless that has changed since p was read. Its errors are those of
+// putAt.
 func (s *Store) putPointer(ctx context.Context, p *pointer) error {
 	return s.putAt(ctx, markPrefix+writer.FileName(p.Resource), p)
 }
@@ -285,7 +289,8 @@ func (s *Store) putAt(ctx context.Context, key string, p *pointer) error {
 		switch {
 		case err != nil:
 			return errors.Join(inDoubt, err)
-		case now.Nonce == p.Nonce, p.changed && p.Data != "" && p.Data == now.Data: // the next writer kept our data
+		case now.Nonce == p.Nonce, p.changed && p.Data != "" && p.Data == now.Data:
+			// Success: p is stored, or the next writer has replaced p and kept its data.
 			return nil
 		case now.etag != p.etag && p.changed && inDoubt != nil: // p may have been stored, and replaced since
 			return inDoubt

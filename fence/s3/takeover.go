@@ -24,7 +24,8 @@ func (s *Store) announce(ctx context.Context, resource string, token int64) {
 		if guard.Announced == nil {
 			guard.Announced = map[string]int64{}
 		}
-		// Dropping an announcement is safe, because nothing has been acknowledged on its strength.
+		// Make room by dropping announcements. That is safe, because no write or seal has succeeded because of an
+		// announcement alone.
 		delete(guard.Announced, resource)
 		if len(guard.Announced) >= maxAnnounced {
 			delete(guard.Announced, slices.MinFunc(slices.Collect(maps.Keys(guard.Announced)), func(a, b string) int {

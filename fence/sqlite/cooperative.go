@@ -50,7 +50,7 @@ func UninstallCooperativeAndTable(ctx context.Context, db *sql.DB, table string,
 		if err != nil {
 			return err
 		}
-		if !exists && (!dropMarks || table != "") { // the marks alone may be dropped later
+		if !exists && (!dropMarks || table != "") { // a missing guard is no error if only the marks are to be dropped
 			return sqlguard.NotCooperative()
 		}
 		if table != "" {
@@ -68,7 +68,7 @@ func UninstallCooperativeAndTable(ctx context.Context, db *sql.DB, table string,
 	})
 }
 
-// cooperative reports a cooperative guard, or else that no table is guarded.
+// cooperative adds a finding if the database has a cooperative guard, or if it has no guard at all.
 func (v inspection) cooperative() (err error) {
 	if v.to.Cooperative, err = hasTable(v.ctx, v.tx, cooperativeTable); err != nil {
 		return err

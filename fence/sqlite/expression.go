@@ -14,8 +14,8 @@ func isComment(token string) bool {
 	return strings.HasPrefix(token, "--") || strings.HasPrefix(token, "/*")
 }
 
-// sameSQL compares two statements without their comments and white space, which migration tools alter.
-// It also ignores markedCause.
+// sameSQL reports whether two statements are equal apart from comments and white space, which migration tools alter. It
+// also ignores the text markedCause, which older triggers lack.
 func sameSQL(a, b string) bool {
 	tokens := func(s string) []string {
 		return slices.DeleteFunc(lexeme.FindAllString(strings.Replace(s, markedCause, "", 1), -1), isComment)

@@ -90,7 +90,8 @@ DROP TABLE temp.fence_check;
 `, quote(g.name), g.resource)
 }
 
-// checkResource names the option if SQLite rejects the expression, and not if it fails for another reason.
+// checkResource lets SQLite validate the resource expression. An invalid expression gives a bad-request error that
+// names the option; other errors are returned unchanged.
 func (g guarded) checkResource(ctx context.Context, tx *sql.Tx) error {
 	const sqliteError = 1 // SQLITE_ERROR
 	_, err := tx.ExecContext(ctx, g.resourceCheck())
@@ -231,7 +232,8 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 	return report, err
 }
 
-// confirm inspects a committed installation, and warns of each pragma without which the helpers refuse every block.
+// confirm returns the inspection of an installation that has just committed. It adds a warning for each pragma that the
+// application must turn on itself, because the clients' helpers refuse to.
 func confirm(ctx context.Context, db *sql.DB) (Inspection, error) {
 	report, err := Verify(ctx, db)
 	if err != nil {
@@ -252,7 +254,7 @@ func installSchema(ctx context.Context, tx *sql.Tx, e Exemptions) error {
 	if _, err := tx.ExecContext(ctx, lostPlan()); err != nil {
 		return err
 	}
-	for _, own := range ownTables { // earlier versions used other trigger names
+	for _, own := range ownTables { // drop all their triggers, which earlier versions named differently
 		if err := dropTriggers(ctx, tx, own); err != nil {
 			return err
 		}
@@ -284,7 +286,7 @@ func installable(ctx context.Context, tx *sql.Tx) error {
 		return err
 	}
 	if !slices.Contains(there, "fence_settings") && missing(ctx, tx) != ErrNotInstalled {
-		return nil // a guard that has lost some of its tables
+		return nil // allow the repair of a guard that has lost some of its tables
 	}
 	var have int
 	if err := tx.QueryRowContext(ctx, "SELECT coalesce(max(version), 0) FROM fence_settings").Scan(&have); err != nil {

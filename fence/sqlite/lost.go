@@ -46,7 +46,7 @@ func missing(ctx context.Context, q sqlrows.Querier) error {
 	return lost.Error(ErrNotInstalled, "its tables were dropped, leaving "+strings.Join(left, ", "))
 }
 
-// lostMarks reports marks that were lost and have not been raised since.
+// lostMarks adds a finding if marks were lost and have not been raised since.
 func (v inspection) lostMarks() error {
 	exists, err := hasTable(v.ctx, v.tx, "fence_lost")
 	if !exists {

@@ -177,7 +177,7 @@ func (p *Prober) begin(ctx context.Context, purpose string, tokens []fence.Token
 
 type probeTx struct {
 	sqlprobe.SQLTx
-	entered bool // the check presented tokens; the user's statements must delete their own claims
+	entered bool // begin has presented tokens; claims that the user's SQL makes are its own to delete
 }
 
 // Run runs a statement. Its count includes the rows that triggers write.

@@ -56,7 +56,8 @@ func (p pruner) Inspect(ctx context.Context) (g prune.Guard, err error) {
 	return g, err
 }
 
-// hasRow searches a table that older guards lack.
+// hasRow reports whether a table has a row that meets condition. It reports false if the table is missing, as in older
+// guards.
 func (p pruner) hasRow(ctx context.Context, table, condition string) (found bool, err error) {
 	if found, err = hasTable(ctx, p.db, table); found {
 		err = p.db.QueryRowContext(ctx, "SELECT EXISTS (SELECT 1 FROM "+table+" WHERE "+condition+")").Scan(&found)
@@ -71,7 +72,8 @@ func (p pruner) Page(ctx context.Context, after string, age time.Duration, limit
 		time.Now().Add(-age).UTC().Format("2006-01-02T15:04:05.000Z"), after, limit)
 }
 
-// Transact retries, because the busy timeout is a setting of the caller's connections.
+// Transact implements [prune.Store]. It retries a busy transaction until the lock timeout, because it cannot set the
+// busy timeout of the caller's connections.
 func (p pruner) Transact(ctx context.Context, do func(prune.Tx) error) error {
 	for end := time.Now().Add(p.lockTimeout); ; time.Sleep(10 * time.Millisecond) {
 		err := write(ctx, p.db, func(tx *sql.Tx) error { return do(pruneTx{tx}) })

@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Reported counts the writes to one table that report mode allowed.
+// Reported counts the writes to one table that report mode allowed and enforcement would have rejected.
 type Reported struct {
 	Table string `json:"table"`
 	// Rows counts an updated row twice: before and after the change.
@@ -25,7 +25,7 @@ type State struct {
 	Marks   int64       `json:"marks"`   // resources that have a mark
 	Highest lease.Token `json:"highest"` // see Floor
 	Least   lease.Token `json:"least"`   // the minimum mark, for names that have none
-	// Reported covers the tables in report mode.
+	// Reported counts the writes that enforcement would have rejected, for the tables in report mode.
 	Reported []Reported `json:"reported,omitempty"`
 	// Maintenance holds the latest 20 entries of the maintenance log, newest first.
 	Maintenance []Maintenance `json:"maintenance,omitempty"`

@@ -40,8 +40,9 @@ func modeOf(ctx context.Context, tx *sql.Tx, name string) (mode fence.Mode, err 
 	return mode, err
 }
 
-// reportingSQL has a row if an entry of fence_protected is in report mode. The entry's triggers tell the mode or,
-// without triggers, the record of watch.sql, if there is one.
+// reportingSQL returns a query that has a row if the named entry of fence_protected is in report mode. The query reads
+// the mode from the text of the entry's triggers. Without triggers it uses the table fence_watched, if recorded says
+// that this table exists.
 func reportingSQL(name string, recorded bool) string {
 	otherwise := "0"
 	if recorded {

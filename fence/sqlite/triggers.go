@@ -20,7 +20,8 @@ type guarded struct {
 // rowid is the key of every table except those WITHOUT ROWID.
 const rowid = "_rowid_"
 
-// markedCause explains why --allow-insert did not cover a row. Triggers from before v0.4.0 lack it, and are valid.
+// markedCause ends a trigger's error message, to explain why --allow-insert did not exempt a row. Triggers from before
+// v0.4.0 lack it, and are valid.
 const markedCause = "; its name has a mark in fence_high_water, or is null"
 
 // triggers returns the table's triggers. BEFORE triggers stop a change that could not be undone. AFTER triggers check
@@ -50,7 +51,7 @@ func (g guarded) triggers() (all []object, exempt []string) {
 	anyClaim := g.rejectIf("TF002 fence: this transaction has shown no token",
 		" WHERE NOT EXISTS (SELECT 1 FROM fence_claim)")
 	setting := " WHERE (SELECT recursive_triggers FROM pragma_recursive_triggers) IS NOT 1"
-	if g.mode == fence.Report { // a change without a token is counted with its row
+	if g.mode == fence.Report { // the row's own check already counts a change without a token
 		anyClaim = ""
 	}
 	if len(g.Operations) > 0 || g.mode == fence.Report && len(g.Columns) == 0 && !g.AllowInsert {

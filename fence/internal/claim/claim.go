@@ -22,8 +22,8 @@ var (
 // Set records the tokens that a guard has admitted in one transaction. Its zero value is ready to use.
 type Set struct{ tokens []Token }
 
-// Present calls present for t, and records t if that succeeds. Otherwise, own reports whether another transaction was
-// open with t when the call began or ended.
+// Present calls present, which presents t to the guard, and records t if that succeeds. After a failure, own reports
+// whether another transaction of this process was open with t when the call began or ended.
 func (s *Set) Present(t Token, present func() error) (own bool, err error) {
 	own = add(t, 0) > 0
 	if err := present(); err != nil {
@@ -55,7 +55,8 @@ func add(t Token, delta int) int {
 	return n
 }
 
-// Unsealed adds the remedy to the driver's error of a claim that waited for the same lease's transaction.
+// Unsealed adds the advice to seal to cause, the driver's error after a token timed out behind another transaction of
+// the same lease.
 func Unsealed(cause error) error {
 	return fmt.Errorf("seal the lease before you run its transactions in parallel: %w", cause)
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Ended adds an unknown outcome to the error of a block whose own function has ended the transaction, and with it the
-// claims.
+// Ended makes cause match lease.ErrOutcomeUnknown, and explains that the transaction ended inside the caller's fenced
+// block.
 func Ended(cause error) error {
 	return fmt.Errorf("%w: the transaction ended inside the fenced block, so its writes may be committed; do not "+
 		"commit, roll back, run DDL or ignore a database error there: %w", lease.ErrOutcomeUnknown, cause)

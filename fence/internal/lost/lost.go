@@ -9,7 +9,8 @@ const raise = "highwater fence raise TARGET --from-authority"
 // Finding is reported from the reinstallation until all marks have been raised.
 const Finding = "the marks were lost, so stale tokens are accepted; keep writers stopped and run " + raise
 
-// Error reports that the guard's own data is gone, and what shows that there was a guard. It matches notInstalled.
+// Error returns an error which says that the guard's own data is gone, and which matches notInstalled. evidence is the
+// text that says what shows that there was a guard.
 func Error(notInstalled error, evidence string) error {
 	return hint.With(marksError{notInstalled, evidence},
 		"stop the writers, run highwater fence install again with all its options, and then "+raise)

@@ -35,9 +35,9 @@ type Schema struct {
 	guardedTables bool
 }
 
-// Borrows reports whether a helper turns on a pragma that it does not refuse. Only guarded tables need
-// recursive_triggers, but a table's guard can be installed while the helper waits for the write lock. So the pragma
-// stays off only if the application has triggers.
+// Borrows reports whether a helper should turn a pragma on for its transaction, given that [Schema.Refusal] allows it.
+// Only guarded tables need recursive_triggers, but a table's guard can be installed while the helper waits for the
+// write lock. So that pragma stays off only if the application has triggers.
 func (s Schema) Borrows(name string) bool { return name != RecursiveTriggers || !s.triggers }
 
 // Refusal returns why only the application may turn a pragma on, or nil if a helper may.

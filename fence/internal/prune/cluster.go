@@ -18,7 +18,8 @@ type leases struct {
 	tokens map[lease.Token]bool
 }
 
-// listLeases asks for the empty prefix, which the cluster refuses to an API key that would see only some leases.
+// listLeases returns the cluster's live leases. It lists the empty prefix, so that an API key that may read only some
+// leases gets an error instead of an incomplete list.
 func (r *run) listLeases(ctx context.Context) (leases, error) {
 	live := leases{map[string]lease.Token{}, map[lease.Token]bool{}}
 	for l, err := range r.Cluster.List(ctx, "") {
@@ -35,16 +36,16 @@ func (r *run) listLeases(ctx context.Context) (leases, error) {
 // sampleSize bounds each list of marks that is compared with the cluster's history.
 const sampleSize = 64
 
-// evidence shows whether the marks come from the cluster. Marks do not name their issuer, and the floor would lock out
-// the holders of any other cluster.
+// evidence is a sample of the guard's marks, from which check decides whether the cluster has issued them. Marks do not
+// name their issuer, and a raised minimum mark would lock out the holders of any other cluster.
 type evidence struct {
 	least lease.Token
 	live  leases
 
 	highest  Mark
-	lowest   Mark   // the lowest mark that is above the floor, and not of a live lease
+	lowest   Mark   // the lowest mark that is above the minimum mark, and not of a live lease
 	borrowed []Mark // marks that have the live token of another resource
-	spread   []Mark // every 2^thinned-th mark
+	spread   []Mark // an evenly spaced sample: one mark in every 2^thinned
 	thinned  int
 	seen     int
 }
@@ -78,7 +79,8 @@ func (e *evidence) add(m Mark) {
 
 const oneCluster = "check --endpoints; a guard that several clusters share cannot be pruned"
 
-// check refuses marks that contradict the cluster and, without OnlyCluster, marks that leave a doubt.
+// check compares the sampled marks with the cluster's history of tokens. It fails if the cluster cannot have issued a
+// mark or, without p.OnlyCluster, if that stays in doubt.
 func (e *evidence) check(ctx context.Context, p fence.Prune) error {
 	now, err := p.Cluster.Floor(ctx)
 	if err != nil || e.highest.Token == 0 {

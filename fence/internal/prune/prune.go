@@ -61,7 +61,7 @@ type run struct {
 	store  Store
 	guard  Guard
 	live   leases
-	keep   []string // the leased resources that the new floor would lock out without a mark
+	keep   []string // the leased resources that need a mark, or the new minimum mark would reject their tokens
 	result fence.Pruned
 }
 
@@ -98,8 +98,8 @@ func (r *run) plan(ctx context.Context) (err error) {
 	return nil
 }
 
-// chooseFloor returns a floor that is at most the cluster's last token + 1. The floor is never above the highest mark,
-// which therefore stays: a guard that loses its settings recovers from that mark.
+// chooseFloor returns the new minimum mark, which is at most the cluster's last token + 1. It is never above the
+// highest mark, which therefore is not pruned: a guard that loses its settings recovers from that mark.
 func (r *run) chooseFloor(ctx context.Context) (lease.Token, error) {
 	live, err := r.listLeases(ctx)
 	if err != nil {

@@ -51,11 +51,11 @@ type Store interface {
 
 // Tx is a transaction of a [Store].
 type Tx interface {
-	// RaiseFloor changes the floor, or returns [ErrFloorMoved] unless the current floor equals from. Each resource of
-	// keep that has no mark gets from as its mark, or 1, so that it accepts the same tokens as before.
+	// RaiseFloor raises the guard's minimum mark, or returns [ErrFloorMoved] unless it currently equals from. Each
+	// resource of keep that has no mark gets from as its mark, or 1, so that it accepts the same tokens as before.
 	RaiseFloor(ctx context.Context, from, to lease.Token, keep []string) error
-	// Remove locks the floor, and returns [ErrFloorMoved] if it differs from floor. It deletes the named marks that are
-	// below the floor and not in use, and returns their number.
+	// Remove locks the guard's minimum mark, and returns [ErrFloorMoved] if it differs from floor. It deletes the named
+	// marks that are below floor and not in use, and returns their number.
 	Remove(ctx context.Context, floor lease.Token, names []string) (int64, error)
 	// Enter presents a token.
 	Enter(ctx context.Context, t fence.Token) error
@@ -63,7 +63,7 @@ type Tx interface {
 
 // Guard is a guard's settings.
 type Guard struct {
-	Least       lease.Token // the floor
+	Least       lease.Token // the minimum mark
 	AllowInsert bool        // whether some table has the exemption --allow-insert
 }
 

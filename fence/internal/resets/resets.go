@@ -22,8 +22,9 @@ func User() string {
 	return fmt.Sprint("uid ", os.Getuid())
 }
 
-// Run lowers one mark after another, and returns the marks that it lowered, even with an error. It stores the record
-// first, so that no crash leaves a lowered mark unrecorded; the record therefore counts the listed marks.
+// Run calls lower for each mark of r, and returns the marks that were lowered, even with an error. It first calls
+// record to log the reset, so that no crash leaves a lowered mark unrecorded. The record therefore counts all marks of
+// r, whether or not they are lowered.
 func Run(
 	r fence.Reset, by string, record func(fence.ResetRecord) error, lower func(fence.NamedMark) (bool, error),
 ) (lowered []fence.NamedMark, err error) {

@@ -106,7 +106,8 @@ func (s Stored) Explain(keep fence.Keep, err error) error {
 	return hint.With(err, "%sthe installation keeps %s", when(first != "", first+"; "), strings.Join(kept, ", "))
 }
 
-// Compare reports how an installation with the given Keep has changed what is stored.
+// Compare lists the options that differ between s and after, which are the stored options before and after an
+// installation. It also lists the options that keep has preserved.
 func (s Stored) Compare(after Stored, keep fence.Keep) (r fence.Reconfiguration) {
 	for _, option := range all {
 		existed := s.Found || option.keep == fence.KeepLockTimeout && s.LockTimeout != 0
@@ -120,14 +121,15 @@ func (s Stored) Compare(after Stored, keep fence.Keep) (r fence.Reconfiguration)
 	return r
 }
 
-// Refusal is a check at the start of a printed script.
+// Refusal is a check at the start of an installation's SQL script, which stops the script before it resets a stored
+// option.
 type Refusal struct {
 	Query   string // returns a row if the script must fail
 	Message string // short enough for an error of MySQL
 }
 
-// Refusals returns a check for each option of keep that has a query. The query finds a stored value other than the
-// default.
+// Refusals returns a [Refusal] for each option of keep that has an entry in queries. Each query must return a row if
+// the option is stored with a value other than its default.
 func Refusals(keep fence.Keep, queries map[fence.Keep]string) (refusals []Refusal) {
 	for _, option := range all {
 		if query := queries[keep&option.keep]; query != "" {

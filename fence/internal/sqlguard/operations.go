@@ -17,7 +17,8 @@ const (
 
 var operations = []string{Insert, Update, Delete}
 
-// checkOperations leaves the operations in lower case and in a fixed order, or nil if all three are guarded.
+// checkOperations validates o.Operations, and normalizes it: to lower case and a fixed order, or to nil if it lists all
+// three operations.
 func checkOperations(o *fence.TableOptions) error {
 	if o.Operations == nil {
 		return nil

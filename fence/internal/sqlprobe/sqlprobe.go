@@ -131,7 +131,7 @@ func (c *Core) Read(ctx context.Context, resource string) (string, error) {
 	return value, c.driver.Translate(err)
 }
 
-// Exempt completes the description of a scratch table with exemptions.
+// Exempt returns t with its Query and Begin set to functions that use c.
 func Exempt(c *Core, t conform.ExemptTable) *conform.ExemptTable {
 	t.Query = c.driver.Query
 	t.Begin = func(ctx context.Context, all []conform.Statement, tokens ...fence.Token) (conform.Pending, error) {

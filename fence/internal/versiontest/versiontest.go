@@ -22,7 +22,8 @@ func Changes(recorded, current map[string]string) map[string]string {
 	return changes
 }
 
-// Check fails, and prints the lines to add, unless version is the last in history and nothing has changed since.
+// Check fails the test, and prints the lines to add to checksums_released.go, unless version is the last in history and
+// changes is empty.
 func Check(t testing.TB, version int, history map[int]map[string]string, changes map[string]string) {
 	t.Helper()
 	last := slices.Max(slices.Collect(maps.Keys(history)))

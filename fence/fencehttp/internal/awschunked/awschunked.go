@@ -18,7 +18,7 @@ const (
 	inData
 	afterData
 	beforeNextChunk
-	lost // after the last chunk, or an error
+	lost // no longer following the framing: after the last chunk, or a malformed byte
 )
 
 // Counter counts the data in a body. The zero value is at the body's start.

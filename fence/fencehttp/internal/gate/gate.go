@@ -16,7 +16,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// The limits that a Set reports.
+// The names under which a Set reports timeouts, aborts and quarantines to its overload.Limiter.
 const (
 	limitDrain      overload.Limit = "drain_timeout"
 	limitAbort      overload.Limit = "blocking_request"
@@ -114,7 +114,8 @@ func (s *Set) Check(t fence.Token) error {
 	return err
 }
 
-// futileWait limits a seal that cannot succeed within its timeout. Its caller then learns why before it gives up.
+// futileWait is how long a seal waits at most if it cannot succeed within its timeout. The seal fails early, so that
+// its caller learns why before it gives up.
 const futileWait = 10 * time.Second
 
 // Seal is Enter without a request to forward, and with a timeout of its own.
@@ -160,9 +161,10 @@ func (s *Set) admit(ctx context.Context, g *gate, t fence.Token, forward bool, l
 		if err != nil {
 			return err
 		}
-		// The mark stays unchanged during this wait. Otherwise a retry would equal the mark, and pass.
+		// Delay the token while an earlier proxy's requests may still run. The mark is not raised yet, or a retry would
+		// equal the mark and skip the delay.
 		if left := time.Until(s.delayEnd); left > 0 && (t.Number > g.mark.Number || s.delayAll) {
-			g.block() // this wait counts towards the abort of a hung request
+			g.block() // the start delay counts toward the time after which a hung older request is aborted
 			const cause = "the proxy has just started, and an earlier proxy's requests may still run"
 			if err := s.sleep(ctx, g, left, timeout.C, s.delayEnd, cause); err != nil {
 				return err
@@ -199,7 +201,8 @@ func (s *Set) wait(ctx context.Context, g *gate, timeout <-chan time.Time) error
 	return s.sleep(ctx, g, next, timeout, g.quarantineEnd, cause)
 }
 
-// sleep unlocks the gate until a request finishes, or for next if that is positive. retryAt and cause describe a timeout.
+// sleep unlocks the gate until a request finishes, or for next if that is positive. If timeout fires first, it returns
+// a draining error with cause as its detail, and a RetryAfter that lasts until retryAt.
 func (s *Set) sleep(
 	ctx context.Context, g *gate, next time.Duration, timeout <-chan time.Time, retryAt time.Time, cause string,
 ) error {

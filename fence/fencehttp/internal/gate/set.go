@@ -32,7 +32,7 @@ type Set struct {
 	gates map[string]*gate
 
 	stop     context.CancelFunc
-	evictor  sync.WaitGroup // the only goroutine that locks several gates
+	evictor  sync.WaitGroup // waits for the goroutine that calls evict, which alone may lock several gates at once
 	closeErr error
 }
 
@@ -144,8 +144,8 @@ func (s *Set) effective(m fence.Mark) fence.Mark {
 	return m
 }
 
-// evict clears the in-flight records of gates that have been unused for idle, and drops idle gates without a record
-// from memory.
+// evict frees the gates that have been unused for the duration idle. It clears a gate's record of requests in flight in
+// the store or, if the gate has no such record, drops the gate from memory.
 func (s *Set) evict(idle time.Duration) error {
 	now := time.Now()
 	isIdle := func(g *gate) bool {

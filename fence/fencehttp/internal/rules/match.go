@@ -32,7 +32,7 @@ func (all Rules) MatchLiteral(r *http.Request) (Result, error) {
 	if err != nil || !strings.Contains(path, "+") {
 		return result, err
 	}
-	// Even object stores disagree about +, so it must make no difference.
+	// Even object stores disagree on whether + means a space, so both readings must match the same resource.
 	if other, err := all.match(r, strings.ReplaceAll(path, "+", "%20"), checkLiteral); err != nil || other != result {
 		return Result{}, lease.BadRequest("path", "%v", errPlus)
 	}

@@ -37,7 +37,7 @@ func decodeSegment(raw string, last bool, check segmentCheck) (string, error) {
 	return text, check(raw, text)
 }
 
-// checkPortable rejects anything that services interpret differently.
+// checkPortable rejects a path segment that different services interpret differently.
 func checkPortable(raw, text string) error {
 	switch {
 	case strings.Contains(raw, "+"):
@@ -50,7 +50,8 @@ func checkPortable(raw, text string) error {
 	return nil
 }
 
-// checkLiteral rejects what could lead to another rule's data, for example in a store that keeps objects as files.
+// checkLiteral rejects a path segment that could lead to another rule's data, for example in a store that keeps objects
+// as files.
 func checkLiteral(_, text string) error {
 	if strings.Contains(text, "/") || strings.ContainsFunc(text, unicode.IsControl) {
 		return errors.New("must not have an encoded slash or a control character")

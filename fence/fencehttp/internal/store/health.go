@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// probeInterval is the least time between two test writes, which anyone who reaches the proxy can cause.
+	// probeInterval is the least time between two test writes to the disk. It is needed because anyone who reaches the
+	// proxy can cause such a write.
 	probeInterval = time.Second
 	probeTimeout  = 5 * time.Second
 	// probeSize is how many bytes must fit on the disk after a failure.
@@ -57,7 +58,8 @@ func (s *Store) probe() {
 	}
 }
 
-// noticeFullDisk keeps a restart from hiding a full disk until the next mark fails.
+// noticeFullDisk tests the disk when the store is opened, and records a failure if the disk is full. A restart would
+// otherwise hide that until the next mark fails to be saved.
 func (s *Store) noticeFullDisk() {
 	if err := s.checkRoom(); errors.Is(err, syscall.ENOSPC) {
 		s.failure.Store(&err)

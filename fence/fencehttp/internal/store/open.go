@@ -32,7 +32,7 @@ const lockWait = time.Second
 
 // Open opens and verifies the state in a directory. It creates both if they do not exist.
 func Open(dir string) (*Store, error) {
-	dir, err := filepath.Abs(dir) // the status reports the path
+	dir, err := filepath.Abs(dir) // absolute, because the proxy's status shows the path
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func Open(dir string) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	if info.Mode().Perm()&0o002 != 0 { // Kubernetes gives the group access whenever it mounts a volume with fsGroup
+	if info.Mode().Perm()&0o002 != 0 { // allow the group, to which Kubernetes gives access on every volume with fsGroup
 		return nil, lease.BadRequest("state-dir", "%s is writable by other users; chmod 700 it, or use a subdirectory", dir)
 	}
 	path := filepath.Join(dir, stateFile)

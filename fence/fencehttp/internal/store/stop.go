@@ -12,7 +12,7 @@ func (s *Store) IsNew() bool { return s.created }
 
 // LastRun is what the state says about earlier proxies.
 type LastRun struct {
-	// Stopped is the time of RecordStop, or long past.
+	// Stopped is when the last proxy called RecordStop. Without such a record, it is a time in the distant past.
 	Stopped time.Time
 	// Unsettled reports whether the service may still be running earlier proxies' requests, and OtherRules whether those
 	// requests passed under other rules than the starting proxy's.
@@ -31,7 +31,7 @@ func (s *Store) Start(rules string, settledAt time.Time) (last LastRun) {
 		stopped, stoppedWith, _ = get(tx.Bucket(settingsBucket), stopKey)
 		mixedUntil, earlier, err := get(tx.Bucket(settingsBucket), runningKey)
 		if inFlight, _ := tx.Bucket(inFlightBucket).Cursor().First(); earlier == "" && inFlight != nil {
-			earlier = stoppedWith // v0.13.0 records its rules only there
+			earlier = stoppedWith // v0.13.0 records its rules only under stopKey
 		}
 		last.Unsettled = earlier != "" || err != nil
 		last.OtherRules = last.Unsettled && (earlier != rules || time.Now().UnixMilli() < mixedUntil)

@@ -17,7 +17,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Store is safe for concurrent use. The caller serializes the changes to any one resource.
+// Store is an open state directory. It is safe for concurrent use, but the caller serializes the changes to any one
+// resource.
 type Store struct {
 	db      *bolt.DB
 	path    string
