@@ -17,7 +17,8 @@ import (
 // checkInterval is how often a standby checks that it can reach Kubernetes and Highwater.
 const checkInterval = 2 * time.Second
 
-// acquire waits in the lease's queue. Polling would delay a handover by up to 2.2 retry periods.
+// acquire blocks until this replica has the lease and has sealed the guards. It waits in the lease's queue, because
+// polling would delay a handover by up to 2.2 of the elector's retry periods.
 func (l *Lock) acquire(ctx context.Context, record resourcelock.LeaderElectionRecord, method lockMethod) error {
 	ttl := time.Duration(record.LeaseDurationSeconds) * time.Second
 	if ttl < lease.MinTTL || ttl > lease.MaxTTL {
@@ -32,11 +33,12 @@ func (l *Lock) acquire(ctx context.Context, record resourcelock.LeaderElectionRe
 	held, err := l.client.Hold(ctx, lease.AcquireRequest{
 		Resource: l.config.Resource, Holder: l.Identity(), TTL: ttl, Wait: client.WaitForever,
 		Seal: fence.SealFunc(func(sealing context.Context) error {
-			// The lease is being renewed, so only a timeout frees it from a replica whose API server hangs.
+			// Limit the takeover to one TTL. The lease is being renewed, so a replica whose API server hangs would
+			// otherwise keep it forever.
 			sealing, cancel := context.WithTimeout(sealing, ttl)
 			defer cancel()
 			err := l.takeOver(sealing, record, method)
-			method = resourcelock.Interface.Update // Hold may call the seal again
+			method = resourcelock.Interface.Update // the MigrateFrom lock exists if Hold calls the seal again
 			return err
 		}),
 	})
@@ -78,9 +80,10 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-// takeOver runs between the grant of the lease and the start of the leader's work.
+// takeOver acquires the MigrateFrom lock, if there is one, and seals the guards. It runs between the grant of the lease
+// and the start of the leader's work.
 func (l *Lock) takeOver(ctx context.Context, record resourcelock.LeaderElectionRecord, method lockMethod) error {
-	// The previous lock comes first: a seal would fence a rightful leader of the previous version.
+	// Take the MigrateFrom lock first: a seal would fence a rightful leader of the controller's previous version.
 	if err := l.writePrevious(ctx, record, method); err != nil {
 		return err
 	}
@@ -88,7 +91,7 @@ func (l *Lock) takeOver(ctx context.Context, record resourcelock.LeaderElectionR
 		free := resourcelock.LeaderElectionRecord{LeaseDurationSeconds: 1, LeaderTransitions: record.LeaderTransitions}
 		return errors.Join(err, l.writePrevious(ctx, free, resourcelock.Interface.Update))
 	}
-	// The elector counts the previous lock's duration from the end of this call.
+	// Renew the MigrateFrom lock, because the elector counts its duration from the end of this call.
 	return l.writePrevious(ctx, record, resourcelock.Interface.Update)
 }
 
@@ -105,7 +108,8 @@ func (l *Lock) seal(ctx context.Context) error {
 	if len(guards) == 0 || l.config.Unguarded {
 		return sealOther()
 	}
-	// Raising the shared mark fences a previous version that has no token, so all else that can fail comes first.
+	// Raise the guard's shared mark last, after all else that can fail. Raising it rejects the writes of a previous
+	// version of the controller, which has no token.
 	token, _ := l.tokenOf(ctx)
 	c, err := guards[0].verify(ctx, token)
 	if err != nil {

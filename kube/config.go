@@ -47,7 +47,7 @@ func (c Config) resolve() (Config, error) {
 		}
 	}
 	if c.Identity == "" {
-		host, _ := os.Hostname() // the suffix alone is unique
+		host, _ := os.Hostname() // an error is harmless, because the random suffix alone is unique
 		c.Identity = host + "_" + rand.Text()
 	}
 	c.Resource = cmp.Or(c.Resource, "controllers/"+c.Name)

@@ -19,7 +19,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// sealTimeout limits the test of a guard, and the raise of its shared mark. Each waits for the API server's cache.
+// sealTimeout limits [guard.verify] and [guard.raise], each of which waits for the API server's cache.
 const sealTimeout = 10 * time.Second
 
 const accountPrefix = "system:serviceaccount:"
@@ -56,12 +56,13 @@ func (g *guard) sharedMark(c claim) string {
 func (g *guard) ping(ctx context.Context) error {
 	_, err := g.call(ctx, http.MethodGet, g.url("livez"), "", nil, nil)
 	if r, ok := errors.AsType[*refusal](err); ok && r.response.StatusCode < 500 && !apierrors.IsUnauthorized(err) {
-		return nil // a cluster or its proxy may hide the path
+		return nil // the server is reachable, although it or its proxy may hide /livez
 	}
 	return err
 }
 
-// sealShared raises the shared mark to token, once.
+// sealShared verifies the guard and raises its shared mark, which applies to all objects, to token. It does nothing if
+// it has already done so for this token. It returns the claim for the leader's writes.
 func (g *guard) sealShared(ctx context.Context, token fence.Token) (claim, error) {
 	if c := g.sealed.Load(); c != nil && c.token == token {
 		return *c, nil
@@ -96,10 +97,10 @@ func (g *guard) verify(ctx context.Context, token fence.Token) (c claim, err err
 	case d.kind != restricted:
 		return c, err
 	}
-	return c, g.awaitFenced(ctx, c, -1) // stale even if there is no mark yet
+	return c, g.awaitFenced(ctx, c, -1) // token -1 is stale even if there is no mark yet
 }
 
-// raise sets the shared mark, and returns when the API server's cache has it.
+// raise sets the guard's shared mark to c's token, and returns when the API server's cache has the new mark.
 func (g *guard) raise(ctx context.Context, c claim) error {
 	ctx, cancel := context.WithTimeout(ctx, sealTimeout)
 	defer cancel()
@@ -134,13 +135,14 @@ func (g *guard) whoAmI(ctx context.Context) (string, error) {
 	_, err := g.call(ctx, http.MethodPost, g.url("apis/authentication.k8s.io/v1/selfsubjectreviews"), body, nil, &review)
 	user := review.Status.UserInfo.Username
 	if err == nil && !strings.HasPrefix(user, accountPrefix) {
-		// Any other user would lose its groups by impersonating itself.
+		// Only a service account keeps its groups when it impersonates itself.
 		err = fmt.Errorf("the controller must run as a service account, or Unguarded, not as %q", user)
 	}
 	return user, err
 }
 
-// awaitFenced returns when the shared mark's policy denies a token that is older than c's.
+// awaitFenced repeats a dry run with token, which is older than c's, until the policy of the shared mark denies it. It
+// fails if ctx ends first, or if c's own token is stale.
 func (g *guard) awaitFenced(ctx context.Context, c claim, token int64) error {
 	older := c
 	older.token.Number = token

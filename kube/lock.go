@@ -81,7 +81,8 @@ func (l *Lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []b
 	if _, err := l.leadership(); err == nil {
 		record.HolderIdentity = l.Identity()
 	}
-	// The elector adopts the record only if the raw record has changed, which it must do when the lease is lost.
+	// The elector adopts the record only if the raw bytes differ from the last ones. So make them change when the lease
+	// is lost.
 	return &record, fmt.Append(nil, l.leading.Load(), record.HolderIdentity), nil
 }
 
@@ -121,7 +122,7 @@ func (l *Lock) renew(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() {
-		if !errors.Is(ctx.Err(), context.Canceled) { // a shutdown interrupts a renewal
+		if !errors.Is(ctx.Err(), context.Canceled) { // a renewal that a shutdown interrupts is no failure
 			l.failing = err != nil
 		}
 	}()
@@ -187,7 +188,7 @@ func (l *Lock) writePrevious(ctx context.Context, record resourcelock.LeaderElec
 	if l.config.MigrateFrom == nil {
 		return nil
 	}
-	record.RenewTime = metav1.Now() // the elector set it before the wait in the queue
+	record.RenewTime = metav1.Now() // the elector's time is from before the wait in the queue
 	return method(l.config.MigrateFrom, ctx, record)
 }
 
@@ -195,7 +196,7 @@ func (l *Lock) writePrevious(ctx context.Context, record resourcelock.LeaderElec
 // tells the lock that the elector has stopped.
 func (l *Lock) RecordEvent(event string) {
 	if event == "stopped leading" && l.leading.Swap(false) {
-		term, _ := l.leadership() // first records an unnoticed expiry, which is the truer cause
+		term, _ := l.leadership() // notices an expired lease, which then remains the cause of the end
 		term.end(client.ErrClosed)
 	}
 	if previous := l.config.MigrateFrom; previous != nil {

@@ -14,8 +14,9 @@ import (
 	"k8s.io/client-go/transport"
 )
 
-// claim is what a request tells the policies in guard.yaml. Admission sees no headers, and a delete has no object to
-// annotate, so the claim travels as an extra field of the user, who impersonates itself.
+// claim is the user and the token that a request presents to the policies in guard.yaml. Admission policies see no
+// headers, and a delete has no object to annotate. So the request impersonates its own user, and carries the token in
+// an extra field of that user.
 type claim struct {
 	user    string
 	token   fence.Token
@@ -23,7 +24,7 @@ type claim struct {
 }
 
 func (c claim) present(header http.Header) {
-	// A request that acts as someone else must not gain the controller's permissions.
+	// Keep an existing impersonation, or the request would gain the controller's permissions.
 	if header.Get(transport.ImpersonateUserHeader) == "" {
 		header.Set(transport.ImpersonateUserHeader, c.user)
 	}
@@ -38,8 +39,8 @@ func (c claim) present(header http.Header) {
 const (
 	stale      = "stale"          // the mark is above the token
 	tokenless  = "token required" // like stale, for token 0
-	unsealed   = "unsealed"       // the request would leave an older mark on its object
-	restricted = "restricted"     // the request would change more than the shared mark
+	unsealed   = "unsealed"       // the request cannot raise its object's mark, so the object must be sealed first
+	restricted = "restricted"     // the request would change more of the shared mark's service account than the mark
 )
 
 // denial is a refusal by one of the guard's policies. The zero value means that there was none.
@@ -62,7 +63,8 @@ func parseDenial(status []byte, token int64) denial {
 	return denial{kind: string(m[1]), message: string(m[0]), highWater: highWater, subresource: string(m[4])}
 }
 
-// readDenial returns the guard's refusal of token, and leaves the response's body readable.
+// readDenial returns the guard's denial of token in a response, or the zero value if there is none. The response's body
+// remains readable.
 func readDenial(response *http.Response, token fence.Token) (denial, error) {
 	if response.StatusCode != http.StatusForbidden {
 		return denial{}, nil

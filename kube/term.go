@@ -24,7 +24,8 @@ type term struct {
 	extension     atomic.Int64 // the duration that renewals have added to firstDeadline
 }
 
-// startTerm takes over a lease from its background renewal.
+// startTerm stops the background renewal of held, and returns a term for its lease, which the elector renews from then
+// on.
 func startTerm(held *client.Held) *term {
 	held.Detach()
 	ctx, end := context.WithCancelCause(context.Background())

@@ -17,7 +17,8 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// retryFor limits how long a write is repeated because of the guard. The API server gives its own retries about as long.
+// retryFor limits how long a write is repeated while the guard asks for its object to be sealed, or cannot handle its
+// kind yet. The API server gives its own retries about as long.
 const retryFor = 30 * time.Second
 
 // Wrap returns a copy of config whose clients write only while this replica leads, and with its fencing token.
@@ -100,7 +101,7 @@ func (t *fencingTransport) write(r *http.Request, term *term) (*http.Response, e
 		return nil, err
 	}
 	for began, retries := time.Now(), 0; ; retries++ {
-		if err := term.err(); err != nil { // a seal takes time
+		if err := term.err(); err != nil { // check before each attempt, because a seal takes time
 			return nil, err
 		}
 		attempt := r.Clone(ctx)
@@ -124,7 +125,7 @@ func (t *fencingTransport) write(r *http.Request, term *term) (*http.Response, e
 			return response, nil
 		case d.kind == unsealed, lacksSchema(response):
 		case c.version != "" && isTemporary(response) && noRetryAfter == nil:
-			// client-go would retry with the resource version that the seal has replaced.
+			// Retry here, because client-go would retry with the resource version that the seal has replaced.
 			pause += time.Duration(seconds) * time.Second
 		default:
 			return response, nil
@@ -167,10 +168,11 @@ func bodyOf(r *http.Request) ([]byte, error) {
 	return io.ReadAll(reader)
 }
 
-// sealFor seals the object of r. It returns the body to send next, and the resource version that the seal left.
+// sealFor raises the mark of r's object with an empty patch. It returns the body to send next, and the object's
+// resource version after that seal.
 //
-// The seal alone must not cause a conflict. So the seal takes over the precondition of r, which then requires the
-// seal's result instead.
+// The seal changes the resource version, which alone must not cause a conflict. So if r requires a version, the seal
+// requires that version instead, and the returned body requires the new one.
 func (t *fencingTransport) sealFor(r *http.Request, body []byte, subresource string, c claim) ([]byte, string, error) {
 	object := *r.URL
 	object.RawPath, object.RawQuery = "", ""
