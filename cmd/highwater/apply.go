@@ -29,26 +29,26 @@ type applyCommand struct {
 	Nodes []string `arg:"" optional:"" name:"node" sep:"none" help:"ID=HOST or ID=HOST:PORT: add a node, or change its address."`
 	Dir   string   `default:"cluster" env:"-" help:"The directory that init wrote. Default: ${default}."`
 
-	Yes    bool          `env:"-" help:"Do not ask before carrying out the plan."`
-	DryRun bool          `env:"-" help:"Only check, and print the plan."`
+	Yes    bool          `env:"-" help:"Do not ask before carrying out the plan. Without a terminal, a plan that changes something needs this flag."`
+	DryRun bool          `env:"-" help:"Only check, and print the plan. This locks the machines too, and does not check the cluster's health."`
 	SSH    string        `name:"ssh" default:"ssh" placeholder:"COMMAND" help:"How to connect. The node's host is appended, unless the command contains {id} or {host}. Default: ${default}."`
 	Sudo   bool          `help:"Become root with sudo, which must not ask for a password."`
 	Wait   time.Duration `default:"1m" env:"-" help:"How long each step waits for a node to serve, or for the cluster to be healthy."`
 
-	Package           string `env:"-" placeholder:"FILE.deb" help:"Install this package, to upgrade or roll back, or on a new machine."`
-	Restart           bool   `env:"-" help:"Restart every node, even if nothing has changed."`
-	MaxRestarts       *int   `env:"-" placeholder:"N" help:"Restart at most this many nodes, such as 1 for a canary."`
-	RaiseFeatureLevel bool   `env:"-" help:"Allow the step that lets the feature level rise, after which a rollback is impossible."`
+	Package           string `env:"-" placeholder:"FILE.deb" help:"Install this package, to upgrade or roll back, or on a new machine. It is installed wherever the installed package differs, or another binary runs, and can be as old as v0.18.0. A hold from apt-mark does not prevent that, and stays. A machine that has installed this package since it booted gets no upload, unless it was sent another package since."`
+	Restart           bool   `env:"-" help:"Restart every node, even if nothing has changed. Without this flag or --package, a binary that you installed yourself waits for the next restart."`
+	MaxRestarts       *int   `env:"-" placeholder:"N" help:"Restart at most this many nodes, such as 1 for a canary. If that leaves restarts undone, the command exits with 1."`
+	RaiseFeatureLevel bool   `env:"-" help:"Allow the step that lets the feature level rise, after which a rollback is impossible. That step restarts, starts, removes or replaces the last node that holds the level back."`
 
-	NewCluster bool     `env:"-" help:"Form the cluster, on the first day."`
+	NewCluster bool     `env:"-" help:"Form the cluster, on the first day. The flag is accepted again while that cluster runs, so it can stay in a script."`
 	Remove     []string `env:"-" placeholder:"ID" help:"Remove a node from the cluster and the directory, and disable its service. Repeatable."`
-	Replace    []string `env:"-" placeholder:"ID" help:"Let a node whose machine or data is lost join as a new member. Repeatable."`
-	Start      []string `env:"-" placeholder:"ID" help:"Start a node that someone has stopped. Repeatable."`
+	Replace    []string `env:"-" placeholder:"ID" help:"Let a node whose machine or data is lost join as a new member. A member that serves is left alone. Repeatable."`
+	Start      []string `env:"-" placeholder:"ID" help:"Enable and start a node that someone has stopped, that exited because of its settings, or that you have repaired by hand. It also lets a running node join again after highwater node remove. Repeatable."`
 	Overwrite  []string `env:"-" placeholder:"ID" help:"Discard a machine's version of its files, even if that revives a revoked API key. Repeatable."`
 
 	Renew    bool     `env:"-" help:"Issue new certificates, which keep their names."`
 	Name     []string `env:"-" placeholder:"NAME" help:"The cluster's DNS name, to add to every certificate. Repeatable."`
-	RotateCA string   `name:"rotate-ca" env:"-" placeholder:"STEP" help:"Replace the CA, in three runs: trust, then sign, then finish."`
+	RotateCA string   `name:"rotate-ca" env:"-" placeholder:"STEP" help:"Replace the CA, in three runs: trust, then sign, then finish. Until the last run, the new CA is in certs/next."`
 
 	recoveryFlags
 }

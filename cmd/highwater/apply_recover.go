@@ -20,7 +20,7 @@ import (
 // recoveryFlags are the decisions of a recovery that only a person can make. A shell can have the variables of --guard and
 // --token-floor for other commands, so without --recover those variables have no effect.
 type recoveryFlags struct {
-	Recover       bool     `env:"-" help:"Make a new cluster from a survivor or a backup, after a majority of the disks is lost for good. No lease can be renewed."`
+	Recover       bool     `env:"-" help:"Make a new cluster from a survivor or a backup, after a majority of the disks is permanently lost. No lease can be renewed."`
 	Lost          []string `env:"-" placeholder:"ID" help:"With --recover: this unreachable machine will never boot with its data. Repeatable."`
 	Stranger      []string `env:"-" placeholder:"ID" help:"With --recover: somebody else's machine now has the address of this lost or moved node. Repeatable."`
 	Survivor      string   `env:"-" placeholder:"ID" help:"With --recover: use this node, instead of the one with the newest log."`
