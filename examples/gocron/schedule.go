@@ -1,4 +1,4 @@
-// Package schedule is the gocron recipe of docs/develop/pools.md. It is a module of its own, so that Highwater does not
+// Package schedule is the gocron recipe of docs/develop/scheduling.md. It is a module of its own, so that Highwater does not
 // depend on gocron.
 package schedule
 

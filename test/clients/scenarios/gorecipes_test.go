@@ -45,8 +45,9 @@ func saveProgress(held *client.Held, save func(context.Context) error) error {
 func TestPagesShowTheTestedGoRecipes(t *testing.T) {
 	source := testkit.Read(t, "test/clients/scenarios/gorecipes_test.go") + testkit.Read(t, "test/clients/scenarios/recipes_test.go")
 	for page, names := range map[string][]string{
-		"docs/develop/go-client.md": {"countEvents", "saveProgress"},
-		"docs/develop/pools.md":     {"holdForReading", "holdForWriting", "reportOnce"},
+		"docs/develop/go-client.md":  {"countEvents", "saveProgress"},
+		"docs/develop/pools.md":      {"holdForReading", "holdForWriting"},
+		"docs/develop/scheduling.md": {"reportOnce"},
 	} {
 		for _, name := range names {
 			recipe := regexp.MustCompile(`(?s)func ` + name + `\(.*?\n}\n`).FindString(source)

@@ -19,36 +19,36 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// example returns the block of docs/develop/pools.md that is in the given language and contains word.
-func example(t *testing.T, language, word string) string {
-	return testkit.BlockWith(t, "docs/develop/pools.md", language, word)
-}
+const (
+	poolsPage      = "docs/develop/pools.md"
+	schedulingPage = "docs/develop/scheduling.md"
+)
 
 // exampleCommands returns a command for each of the page's Python and TypeScript examples that contains word.
 // The jobs that they call print "ran", followed by the slot if they are given one.
-func exampleCommands(t *testing.T, word string) map[string][]string {
+func exampleCommands(t *testing.T, page, word string) map[string][]string {
 	testkit.Requires(t, python)
 	script := nodeScript(t, t.Name()+".js")
 	must(t, os.WriteFile(script, []byte(`import { Client, LeaseHeld } from "highwater";
 const client = new Client({ timeoutMs: 60000 });
 const report = () => console.log("ran"), exportPartition = (slot) => console.log("ran " + slot);
-`+example(t, "ts", word)), 0o600))
+`+testkit.BlockWith(t, page, "ts", word)), 0o600))
 	return map[string][]string{
 		"typescript": {"node", script},
 		"python": {python, "-c", `import highwater
 client = highwater.Client(timeout=60)
 report, export_partition = lambda _: print("ran"), lambda slot: print("ran", slot)
-` + example(t, "python", word) + `if "report_once" in dir(): report_once()`},
+` + testkit.BlockWith(t, page, "python", word) + `if "report_once" in dir(): report_once()`},
 	}
 }
 
 func TestPoolExamplesTakeTheLowestFreeSlot(t *testing.T) {
 	t.Parallel()
-	commands := exampleCommands(t, "exports")
+	commands := exampleCommands(t, poolsPage, "exports")
 	bin := t.TempDir()
 	// Written by another process, because a concurrent fork would keep our descriptor open and the file busy.
 	run(t, nil, "sh", "-c", `printf '#!/bin/sh\necho ran "$@"\n' >"$0"; chmod +x "$0"`, bin+"/export-partition")
-	commands["shell"] = []string{"sh", "-c", `PATH=$0:$PATH; ` + example(t, "sh", "exports"), bin}
+	commands["shell"] = []string{"sh", "-c", `PATH=$0:$PATH; ` + testkit.BlockWith(t, poolsPage, "sh", "exports"), bin}
 	c := startCluster(t, 1)
 	c.take("exports/0", lease.MaxTTL)
 	for language, args := range commands {
@@ -60,7 +60,7 @@ func TestPoolExamplesTakeTheLowestFreeSlot(t *testing.T) {
 
 func TestScheduledJobRunsOncePerPeriod(t *testing.T) {
 	t.Parallel()
-	commands := exampleCommands(t, "cron/report")
+	commands := exampleCommands(t, schedulingPage, "cron/report")
 	c := startCluster(t, 1)
 	hosts := map[string]func() (string, error){
 		"go": func() (out string, err error) {

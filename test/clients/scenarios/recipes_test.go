@@ -14,7 +14,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// These are the Go recipes that docs/develop/pools.md prints.
+// These are the Go recipes that docs/develop/pools.md and docs/develop/scheduling.md print.
 
 const maxReaders = 8
 
@@ -49,11 +49,11 @@ func TestScheduledJobReportsItsOwnRefusal(t *testing.T) {
 	must(t, os.WriteFile(script, []byte(`import { TestClient } from "highwater/testing";
 import { LeaseHeld } from "highwater";
 const client = new TestClient(), report = () => client.withLease("cron/report", {}, () => {});
-`+example(t, "ts", "cron/report")), 0o600))
+`+testkit.BlockWith(t, schedulingPage, "ts", "cron/report")), 0o600))
 	for _, args := range [][]string{{"node", script}, {python, "-c", `import highwater.testing
 client = highwater.testing.Client()
 report = client.hold("cron/report")(print)
-` + example(t, "python", "cron/report") + "report_once()"}} {
+` + testkit.BlockWith(t, schedulingPage, "python", "cron/report") + "report_once()"}} {
 		if out, err := command(t, nil, args...).CombinedOutput(); err == nil || !bytes.Contains(out, []byte("LeaseHeld: ")) {
 			t.Errorf("%s: got %v, want the job's LeaseHeld\n%s", args[0], err, out)
 		}

@@ -19,7 +19,7 @@ def log(line: str) -> None:
 
 
 def run_recipe(marker: str) -> None:
-    text = page.read_text() + (page.parents[2] / "docs/develop/pools.md").read_text()
+    text = page.read_text() + (page.parents[2] / "docs/develop/scheduling.md").read_text()
     [recipe] = [code for code in re.findall(r"```python\n(.*?)```", text, re.S) if marker in code]
     exec(recipe, names)
 
