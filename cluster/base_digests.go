@@ -38,15 +38,16 @@ func (l *digestLog) add(d digestAt) {
 	l.recent = append(l.recent, d)
 }
 
-// reset records the digest of a snapshot, which skips entries.
+// reset replaces the recorded digests with that of an installed snapshot, because the entries in between were skipped.
 func (l *digestLog) reset(d digestAt) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.recent = append(l.recent[:0], d)
 }
 
-// compare judges another node's digest. Not every index has a digest, because Raft has entries of its own. A digest
-// at such an index differs: the other node has applied an entry that this one has not.
+// compare compares another node's digest with this node's digest at the same index. Raft's own entries have no digest.
+// If the other node reports a digest at such an index, the verdict is that they differ: that node has applied an entry
+// that this node has not.
 func (l *digestLog) compare(other digestAt) verdict {
 	l.mu.Lock()
 	defer l.mu.Unlock()

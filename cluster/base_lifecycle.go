@@ -18,7 +18,7 @@ type lifecycle struct {
 	ctx    context.Context // cancelled by beginShutdown and fail
 	cancel context.CancelFunc
 
-	awaiting func(raft.Future) // see hooks
+	awaiting func(raft.Future) // a test hook that runs before each wait for a Raft future
 
 	spawnMu    sync.Mutex
 	closing    bool

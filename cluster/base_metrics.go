@@ -10,15 +10,15 @@ import (
 )
 
 type metrics struct {
-	// events are counted by the proposer, because every node applies every entry, and again after a restart.
-	// Events in flight when a leader dies are not counted.
+	// events counts lease events by type. Only the node that proposed an entry counts its events, because every node
+	// applies every entry, and applies it again after a restart. Events in flight when a leader dies are not counted.
 	events    *prometheus.CounterVec
 	elections prometheus.Counter
 	commits   prometheus.Histogram
 	requests  prometheus.Histogram
 	waits     prometheus.Histogram
-	// lastBackup is not stored. A failed write would stop the node, and a backup is the way to rescue the state of a
-	// node whose disk has failed.
+	// lastBackup is the time of the last backup. It is kept only in memory: a failed write would stop the node, and a
+	// backup is the way to rescue the state of a node whose disk has failed.
 	lastBackup prometheus.Gauge
 }
 
@@ -58,10 +58,10 @@ func newMetrics() metrics {
 	return m
 }
 
-// committed records an entry that this node proposed.
+// committed updates the metrics for a committed entry that this node proposed.
 func (m metrics) committed(o fsm.Outcome, requests int, took time.Duration) {
 	m.commits.Observe(took.Seconds())
-	if requests > 0 { // not a tick
+	if requests > 0 { // an entry without requests only advances time
 		m.requests.Observe(float64(requests))
 	}
 	for kind, n := range o.Happened {

@@ -39,21 +39,22 @@ type baseLayer struct {
 	machine      *fsm.Machine
 	stateChanged task.Broadcast
 	raft         atomic.Pointer[raft.Raft] // nil until the node belongs to a cluster
-	transport    *raftnet.Transport        // set before the field raft
+	transport    *raftnet.Transport        // set before Raft starts
 }
 
 const (
 	// responseTimeout is how long a known leader may take to respond.
 	responseTimeout = 10 * time.Second
-	// oldLeaderGrace is how long a request that cannot be retried waits after the leader has changed.
+	// oldLeaderGrace is how long a request that cannot be retried still waits for the old leader's response after the
+	// leader has changed.
 	oldLeaderGrace = time.Second
 	// minBackoff and maxBackoff bound the pause between attempts with the same leader.
 	minBackoff = 5 * time.Millisecond
 	maxBackoff = 100 * time.Millisecond
 )
 
-// stallTimeout is how long a leader may wait for one commit or confirmation, unless the Raft timeout is long.
-// Heartbeats need neither, so Raft would let such a leader stay forever.
+// stallTimeout is how long a leader waits for one commit or one confirmation of its digest before it steps down, unless
+// the Raft timeout is long. Raft alone would let such a leader stay forever, because its heartbeats still succeed.
 const stallTimeout = 5 * time.Second
 
 func (n *baseLayer) stallTimeout() time.Duration { return max(stallTimeout, 4*n.cfg.RaftTimeout) }
@@ -68,7 +69,8 @@ const surveyTimeout = 2 * time.Second
 
 // survey queries the other members in the list now, and returns the statuses of those that respond, by node ID.
 func (n *baseLayer) survey(members member.List) map[string]peer.Status {
-	if len(members.Without(n.cfg.NodeID)) == 0 { // a nonvoter may be asking the only voter
+	// Count the other members, not all members: this node may be a nonvoter that is missing from a list of one voter.
+	if len(members.Without(n.cfg.NodeID)) == 0 {
 		return nil
 	}
 	return n.peers.Survey(n.ctx, members, min(n.pollTimeout(), surveyTimeout))

@@ -24,8 +24,8 @@ func (n *baseLayer) loadPredecessors() error {
 	return nil
 }
 
-// identity returns the stored identity, extended by every cluster that this cluster replaces. A node replaces none
-// until it has a cluster.
+// identity returns the stored identity, with the predecessors added to its Replaces field. They are not added until the
+// node belongs to a cluster.
 func (n *baseLayer) identity() member.Identity {
 	id := n.store.Identity()
 	if len(n.predecessors) > 0 && id.ClusterID != "" && !slices.Contains(n.predecessors, id.ClusterID) {

@@ -1,19 +1,21 @@
 package cluster
 
-// upcalls lists every call from a layer to a later one. Each closes a cycle that the layers otherwise forbid, so prefer
-// moving code to adding one. Node.upcalls supplies them.
+// upcalls lists every call from a layer of this package to a later layer; see the package comment. Each such call is a
+// dependency cycle, so prefer moving code to adding a call. Node.upcalls supplies the functions.
 type upcalls struct {
 	// From view:
-	observed    func(*leaderView) // called under leaderWatch.mu after each observation
-	established func() bool       // this node leads, and a quorum has confirmed its digest
+	// observed is called, under leaderWatch.mu, each time that the view of the leader has been read from Raft.
+	observed    func(*leaderView)
+	established func() bool // reports whether this node leads, and a quorum has confirmed its digest
 
 	// From safety:
 	doubted  func()      // called when divergence.doubtedAt has risen
-	stepDown func() bool // reports whether another node has taken over
+	stepDown func() bool // tries to transfer leadership, and reports whether another node has taken over
 
 	// From lead:
-	repliesTo    func(node string) *replies // nil if that follower is not connected
-	whileLeading func(*proposer)            // runs concurrently with each established proposer
+	// repliesTo returns the queue of responses to a follower, or nil if that follower is not connected.
+	repliesTo    func(node string) *replies
+	whileLeading func(*proposer) // runs in its own goroutine once a new leader has begun to serve
 
 	// From route:
 	serveMembers func(*call) // executes a callMembers on the leader

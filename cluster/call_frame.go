@@ -16,14 +16,15 @@ import (
 //
 // A node that does not lead in that term rejects the requests. It never forwards them again.
 const (
-	fullFrame    = 1 << 20          // at this size, the rest waits for the next frame
-	maxFrame     = 16 << 20         // leaves room for the largest response
+	fullFrame    = 1 << 20          // once a frame has this many bytes, further items wait for the next frame
+	maxFrame     = 16 << 20         // the limit on a frame's bytes, which leaves room for the largest response
 	frameTimeout = 10 * time.Second // the time limit for writing one frame
 	maxSent      = 200_000          // the limit on outstanding requests on one connection
 )
 
-// noticeID marks an outcome that no request asked for: the ID of a settled wait, then its result. Request IDs start
-// at 1, and nodes ignore unknown IDs, so notices need no feature level.
+// noticeID is the ID of a notice: an outcome that the leader sends unasked when a queued acquire stops waiting. Its
+// data is the ID of that acquire, followed by the result. Request IDs start at 1, and nodes ignore unknown IDs, so
+// notices need no feature level.
 const noticeID = 0
 
 var (

@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	// maxEntry is the size of commands at which an entry is full. The command that crosses the limit is still included.
+	// maxEntry is how many bytes of commands fill a log entry. The command that crosses the limit is still included.
 	maxEntry = 1 << 20
-	// maxQueued limits the total weight of queued calls.
+	// maxQueued limits the estimated memory of all queued calls, in bytes.
 	maxQueued = 64 << 20
-	// maxSmallCall is the size up to which a call may fill the queue to twice maxQueued, so that large batches cannot
-	// keep small calls out.
+	// maxSmallCall is the largest size, in bytes, of a small call. Small calls may fill the queue to twice maxQueued,
+	// so that large batches cannot keep them out.
 	maxSmallCall = 32 << 10
-	// urgentReserve is the weight beyond twice maxQueued that only renewals and releases may use.
+	// urgentReserve is how many bytes beyond twice maxQueued renewals and releases may queue.
 	urgentReserve = 8 << 20
 )
 
@@ -35,9 +35,9 @@ type callQueue struct {
 	mu        sync.Mutex
 	closed    bool
 	ready     []*call
-	held      []*call // calls that grant, set aside while granting is false
+	held      []*call // calls that issue tokens or values, delayed while granting is false
 	granting  bool
-	weight    int                // the total weight of ready and held
+	weight    int                // the estimated bytes of the calls in ready and held
 	withdrawn map[forwarded]bool // the calls withdrawn since the last take
 }
 
@@ -54,8 +54,8 @@ func (q *callQueue) withdraw(f forwarded) {
 	q.withdrawn[f] = true
 }
 
-// urgentFirst moves urgent calls to the front, unless all calls fit into room. Urgent calls get at most half of room
-// out of turn, so that nothing starves.
+// urgentFirst moves urgent calls, such as renewals, to the front, unless all calls fit into room bytes. The moved calls
+// take at most half of room, so that other calls do not starve.
 func urgentFirst(calls []*call, room int) {
 	size := 0
 	if !slices.ContainsFunc(calls, func(c *call) bool { size += len(c.data); return size >= room }) {
@@ -110,7 +110,7 @@ func (q *callQueue) add(calls ...*call) bool {
 	return true
 }
 
-// take removes the calls for one entry. The slice is valid until the next take.
+// take removes and returns the calls for one log entry. The slice is valid until the next take.
 func (q *callQueue) take() []*call {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -143,7 +143,7 @@ func (q *callQueue) take() []*call {
 	return q.batch
 }
 
-// hold sets grants aside until release.
+// hold delays the calls that issue tokens or values, until release is called.
 func (q *callQueue) hold() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -159,7 +159,7 @@ func (q *callQueue) hold() {
 	q.ready = rest
 }
 
-// release puts the held calls at the front of the queue.
+// release puts the calls that hold has delayed at the front of the queue.
 func (q *callQueue) release() {
 	q.mu.Lock()
 	defer q.mu.Unlock()

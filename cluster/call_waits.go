@@ -12,12 +12,13 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// waits tracks the queued requests whose clients are connected to this node. Every node applies every entry,
-// so it finds their results even if the leader's notice is lost.
+// waits tracks the queued acquires whose clients are connected to this node. Every node applies every entry, so this
+// node finds their results even if the leader's message about them is lost.
 type waits struct {
-	// unready fires in every round of claims once the node has been unready for unreadyRounds.
+	// unready tells the waiting requests that this node cannot serve. It is notified every claimInterval, once the node
+	// has been unready for unreadyRounds such intervals.
 	unready   task.Broadcast
-	draining  chan struct{} // closed by drain
+	draining  chan struct{} // closed by drain, to end all waits before the node stops
 	drainOnce sync.Once
 
 	mu   sync.Mutex
@@ -26,16 +27,17 @@ type waits struct {
 
 type wait struct {
 	id     lease.RequestID
-	ended  chan fsm.Result // buffered
+	ended  chan fsm.Result // receives the result of the wait; buffered
 	queued atomic.Bool     // the state machine has queued the request
-	// confirmed is the token that a confirmed leader has granted to the request, if this node has heard of one.
+	// confirmed is the token that the leader has granted to the request, if this node has heard of the grant from a
+	// leader whose digest a quorum has confirmed.
 	confirmed task.Value[lease.Token]
 }
 
 func (w *wait) end(r fsm.Result) {
 	select {
 	case w.ended <- r:
-	default: // already settled
+	default: // the wait already has a result
 	}
 }
 
@@ -61,8 +63,8 @@ func (w *waits) ids() []lease.RequestID {
 	return slices.Collect(maps.Keys(w.held))
 }
 
-// settle delivers the results that an entry has produced. confirmed means that they come from the state of a leader
-// whose digest a quorum has confirmed.
+// settle delivers to the waiting requests the results that a log entry has produced. confirmed means that the results
+// come from the state of a leader whose digest a quorum has confirmed.
 func (w *waits) settle(settled []fsm.Settled, confirmed bool) {
 	if len(settled) == 0 {
 		return
@@ -79,7 +81,7 @@ func (w *waits) settle(settled []fsm.Settled, confirmed bool) {
 	}
 }
 
-// resync settles the waits whose results were in entries that an installed snapshot has skipped.
+// resync delivers the results of the waits that ended in entries which an installed snapshot has skipped.
 func (w *waits) resync(machine *fsm.Machine) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

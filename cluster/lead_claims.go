@@ -11,22 +11,24 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// The waiters of a dead node must leave their queues. Each node therefore claims its waits with the leader,
-// outside the log, and the leader abandons the unclaimed ones. Claims are frequent, and need no durability.
+// The waiters of a dead node must leave their queues. Each node therefore claims its waiters: it regularly tells the
+// leader, outside the log, whose clients are still connected to it. The leader removes the unclaimed waiters. Claims
+// are frequent, and need no durability.
 const (
-	// claimInterval is the length of a round.
+	// claimInterval is the length of a round, in which each node claims its waiters once.
 	claimInterval = 500 * time.Millisecond
-	// unclaimedRounds is how many rounds a waiter may miss. Counting rounds instead of time keeps a paused
-	// leader from dropping everyone.
+	// unclaimedRounds is for how many rounds a waiter may stay unclaimed before it is removed. Counting rounds instead
+	// of time keeps a leader whose process was suspended from removing every waiter.
 	unclaimedRounds = int(lease.WaitAgainGrace / claimInterval)
-	// unreadyRounds is how many consecutive rounds a node is unready before it sends keyed waits elsewhere.
-	// An ordinary election is shorter.
+	// unreadyRounds is for how many consecutive rounds of claims a node is unready before it tells its waiting clients
+	// that have idempotency keys to retry on another node. An ordinary election is shorter.
 	unreadyRounds = 3
-	// maxAbandoned keeps a round's entry below maxEntry. The next round takes the rest.
+	// maxAbandoned is the most waiters that one round removes, which keeps the log entry below maxEntry. The next round
+	// removes the rest.
 	maxAbandoned = 50_000
 )
 
-// claims is the leader's record of claimed waits.
+// claims is the leader's record of when each waiter's node last said that its client is still connected.
 type claims struct {
 	unclaimed atomic.Pointer[map[lease.RequestID]bool] // the waits that the last sweep found unclaimed
 
@@ -43,7 +45,8 @@ func (c *claims) record(data []byte) {
 	}
 }
 
-// missed starts a round and returns the waiters that have been unclaimed for too long.
+// missed starts a round of claims, and returns the waiters that no node has claimed for more than unclaimedRounds. own
+// has the waiters whose clients are connected to the leader itself.
 func (c *claims) missed(waiting []fsm.Request, own []lease.RequestID) (ids []lease.RequestID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -66,7 +69,8 @@ func (c *claims) missed(waiting []fsm.Request, own []lease.RequestID) (ids []lea
 	return ids
 }
 
-// sweepUnclaimed finds unclaimed waiters for the proposer to abandon, until the proposer stops.
+// sweepUnclaimed finds, in each round, the waiters that no node claims, and has the proposer remove them. It runs until
+// the proposer stops.
 func (p *proposer) sweepUnclaimed() {
 	n := p.node
 	for p.pause(claimInterval) {
@@ -81,7 +85,7 @@ func (p *proposer) sweepUnclaimed() {
 			p.claims.unclaimed.Store(&unclaimed)
 			p.queue.wake.Notify()
 		}
-		p.sweepOrphans(waiting) // in case an earlier leader removed their node
+		p.sweepOrphans(waiting) // an earlier leader may have removed a waiter's node from the cluster
 	}
 }
 
@@ -108,7 +112,8 @@ func (p *proposer) sweepOrphans(waiting []fsm.Request) {
 // commands, does not advance time, and starts with the last arrival, because a waiter that leaves unblocks only later
 // ones.
 func (p *proposer) abandon(unclaimed map[lease.RequestID]bool) bool {
-	if !p.drain() || !p.commit(nil, p.at) { // so that grants to the next waiters do not start in the past
+	// Advance time with an empty entry first, so that the leases of the next waiters do not start in the past.
+	if !p.drain() || !p.commit(nil, p.at) {
 		return false
 	}
 	var calls []*call

@@ -19,8 +19,8 @@ import (
 func (p *proposer) confirm(index uint64, askTrust bool) (confirmed, trusted bool) {
 	n := p.node
 	if voters := n.members().Voters(); len(voters) > 1 {
-		// Followers learn of a commit with the next entry. The entry committed here has no effect, and saves waiting
-		// for commitTimeout.
+		// Followers learn of a commit with the next entry, and only then apply it. So commit an entry without effect,
+		// instead of waiting for commitTimeout.
 		if applied, err := p.commitLead(); err != nil || applied.Term != p.term {
 			return false, false
 		}
@@ -40,11 +40,11 @@ func (p *proposer) confirm(index uint64, askTrust bool) (confirmed, trusted bool
 	return false, false
 }
 
-// silentVoterWait is how long a confirmed leader waits for the trust of voters that seem to be down. A voter that
-// responds to polls may be far away, and gets the Raft timeout.
+// silentVoterWait is how long a leader whose digest is confirmed still waits to learn whether voters that seem to be
+// down are trusted. A voter that responds to polls may be far away, so the leader waits up to the Raft timeout for it.
 const silentVoterWait = DefaultRaftTimeout
 
-// poll is one attempt of confirm.
+// poll is one attempt of confirm, which ends after pollTimeout.
 func (p *proposer) poll(voters member.List, index uint64, askTrust bool) (confirmed, trusted bool) {
 	n := p.node
 	ctx, cancel := context.WithTimeout(p.ctx, n.pollTimeout())
@@ -61,7 +61,9 @@ func (p *proposer) poll(voters member.List, index uint64, askTrust bool) (confir
 	}
 	var giveUp, checkSilence <-chan time.Time
 	for agreed < needed || askTrust && trustedVoters < needed && trustedVoters+len(pending) >= needed {
-		if agreed >= needed && giveUp == nil { // the remaining voters can only spare the pause of a floor advance
+		// The digest is confirmed, so limit the wait. The remaining voters matter only if they are trusted, which
+		// avoids a floor advance and its delay of grants.
+		if agreed >= needed && giveUp == nil {
 			giveUp, checkSilence = time.After(n.cfg.RaftTimeout), time.Tick(silentVoterWait)
 		}
 		select {
@@ -83,15 +85,15 @@ func (p *proposer) poll(voters member.List, index uint64, askTrust bool) (confir
 	return true, trustedVoters >= needed
 }
 
-// agreement says that a member has reported this node's digest.
+// agreement says that a member has reported the same digest as this node has.
 type agreement struct {
 	node    string
-	trusted bool // whether that report shows the member as trusted
+	trusted bool // whether the member's status shows it as trusted
 }
 
-// collectAgreement queries members until ctx is done. The channel gets one value for each member that reports this
-// node's digest at index or later. Unless needStatus is set, a routine comparison counts too, so that no new connection
-// is needed.
+// collectAgreement queries members until ctx is done. The returned channel gets one value for each member that has the
+// same digest as this node at index or later. Unless needStatus is set, an agreement that the background comparison of
+// digests has found counts too, so that no new connection is needed.
 func (n *leadLayer) collectAgreement(ctx context.Context, members member.List, index uint64, needStatus bool) <-chan agreement {
 	agreed := make(chan agreement, len(members))
 	for _, m := range members {
@@ -116,8 +118,8 @@ func (n *leadLayer) collectAgreement(ctx context.Context, members member.List, i
 	return agreed
 }
 
-// noMajority returns the refusal of a leader that has waited in vain for a confirmation while a voter's digest differs,
-// and otherwise nil.
+// noMajority returns the error with which a leader refuses requests if no quorum has confirmed its digest for a whole
+// poll, and a voter's digest differs. Otherwise it returns nil.
 func (p *proposer) noMajority() *lease.Error {
 	differing := p.node.divergence.dissenters.Load()
 	if !p.unconfirmed.Load() || len(differing) == 0 {

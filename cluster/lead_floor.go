@@ -53,12 +53,14 @@ func (p *proposer) protectTokens() bool {
 	return true
 }
 
-// keepProtected makes up for an advance that protectTokens could not complete. It also advances the floor of an idle
-// cluster, whose state would otherwise get too old for the next advance.
+// keepProtected runs while this node leads, and retries an advance of the floor that protectTokens could not complete.
+// It also advances the floor of an idle cluster, which would otherwise fall too far behind the clocks for the next
+// advance.
 func (p *proposer) keepProtected() {
 	n := p.node
 	if p.advanceDue {
-		p.initLevel() // in time for the end of the pause, if all members respond
+		// Try to raise the feature level now, so that the floor can advance before grants resume.
+		p.initLevel()
 	}
 	for ok := true; ok; ok = p.pause(protectInterval) {
 		info := n.machine.Info()
@@ -101,7 +103,7 @@ func (p *proposer) setFloor() {
 			continue
 		}
 		switch result, got := p.command(command); {
-		case got == outcomeRefused: // the queue may be full of calls that wait for the floor
+		case got == outcomeRefused: // retry: the queue may be full of calls that wait for the floor
 			continue
 		case got != outcomeDone: // the proposer has stopped
 		case result.Err != nil:
@@ -113,8 +115,9 @@ func (p *proposer) setFloor() {
 	}
 }
 
-// chooseFloor applies --token-floor. The automatic floor requires a majority of clocks to agree and none to disagree. A
-// delay before the floor commits is harmless, because any later cluster computes a higher floor.
+// chooseFloor returns the command that sets the floor according to --token-floor. The automatic floor requires a
+// majority of clocks to agree and none to disagree. A delay before the floor commits is harmless, because any later
+// cluster computes a higher floor.
 func (n *leadLayer) chooseFloor() (fsm.SetFloor, error) {
 	var generation lease.Generation
 	rand.Read(generation[:])

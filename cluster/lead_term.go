@@ -16,8 +16,9 @@ type leadLayer struct {
 	proposer  atomic.Pointer[proposer] // nil unless this node leads
 	stepDowns atomic.Int32             // step-downs after a stall, since this node was last an established leader
 	appending task.Lock                // held while entries are in flight, and during a leadership transfer
-	transfers atomic.Int32             // transfers that wait for appending; while any do, the window empties
-	changing  task.Lock                // held for a change of the members, or of a setting that depends on them
+	// transfers counts the leadership transfers that wait for the lock appending. No new entry is started meanwhile.
+	transfers atomic.Int32
+	changing  task.Lock // held for a change of the members, or of a setting that depends on them
 }
 
 // established reports whether this node leads and a quorum has confirmed its digest.
@@ -61,16 +62,19 @@ func (p *proposer) verifyLeadership() {
 	n := p.node
 	for p.pause(verifyInterval) {
 		if n.freshness.age() >= verifyInterval {
-			_ = n.await(p.ctx, n.raft.Load().VerifyLeader()) // only to send heartbeats now
+			// VerifyLeader is called only because it sends heartbeats at once. Its result proves too little.
+			_ = n.await(p.ctx, n.raft.Load().VerifyLeader())
 			n.freshness.mark(leaderMark{at: n.transport.LedAt(p.term), term: p.term})
 		}
 	}
 }
 
-// maxStallDoublings makes the longest wait 40 s, in which the largest entry crosses the slowest link.
+// maxStallDoublings is how often the wait before a stalled leader steps down may double. The longest wait is 40 s, in
+// which the largest entry crosses the slowest link.
 const maxStallDoublings = 3
 
-// watchStall starts timing a wait, and returns the function to call when it ends.
+// watchStall makes the leader step down if an operation takes longer than stallTimeout. It returns the function to call
+// when the operation ends.
 func (p *proposer) watchStall() (done func()) {
 	timer := time.AfterFunc(p.node.stallTimeout(), func() {
 		p.stalls.Add(1)
@@ -93,7 +97,8 @@ func (p *proposer) stepDown() {
 	if !p.pause(longer) || p.stalls.Load() <= 0 {
 		return
 	}
-	// A stalled disk has already suspended this node's heartbeats, and may recover.
+	// Do not step down for a stalled disk, which has already suspended this node's heartbeats, and may recover. A sole
+	// voter has no successor.
 	if n.store.Stalled() || len(n.members().Voters()) == 1 {
 		return
 	}

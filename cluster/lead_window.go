@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/fsm"
 )
 
-// never is the duration of a wait that only an event should end.
+// never is a timeout so long that the wait is expected to end by an event instead.
 const never = time.Hour
 
 // window holds a proposer's entries in flight, oldest first. Raft stores them in that order, so their stamps are
@@ -49,8 +49,8 @@ func (w *window) opensIn(now time.Time) time.Duration {
 	return max(0, n.transport.Window().Gap-now.Sub(last.stamped))
 }
 
-// add waits for a leadership transfer in progress, which may fail, then builds an entry and hands it to Raft. It returns
-// false if the proposer stops first.
+// add builds an entry and hands it to Raft. It first waits for any leadership transfer in progress, because the
+// transfer may fail and leave this node the leader. It returns false if the proposer stops first.
 func (w *window) add(f *flight, build func() []byte) bool {
 	p, n := w.proposer, w.proposer.node
 	if w.empty() {

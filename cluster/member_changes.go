@@ -62,8 +62,8 @@ func (ms *membership) commit(c raft.Configuration, index uint64) {
 	ms.node.network.DropNonMembers(members)
 }
 
-// noteRemovals records the members that the next configuration lacks. The age of the state bounds how long ago they
-// were removed.
+// noteRemovals records the removal of each member that the next configuration lacks. The removal happened at most as
+// long ago as this node's state was last known to be current.
 func (ms *membership) noteRemovals(next member.List) {
 	n := ms.node
 	age := n.freshness.age()
@@ -129,8 +129,8 @@ func (ms *membership) execute(data []byte) error {
 		return ctx.Err()
 	}
 	defer n.changing.Unlock()
-	// Removing the contested node would let this cluster serve again. The error sends the client to its next
-	// endpoint.
+	// During a split brain, refuse to change the members: removing the node that both clusters list would let this
+	// cluster serve again. The error makes the client try its next endpoint.
 	if other := n.splitBrain.refusal(); other != nil && m.Lead == nil {
 		return other
 	}
@@ -170,10 +170,11 @@ func (ms *membership) add(ctx context.Context, j Joiner) error {
 		}
 		done = "changed a node's address"
 	}
-	r := n.raft.Load() // AddNonvoter leaves an existing voter a voter
+	// AddNonvoter is also used below to change an address, because it leaves an existing voter a voter.
+	r := n.raft.Load()
 	if at := slices.Index(members.Addrs(), j.ClusterAddr); at >= 0 {
-		// The previous owner of the address has moved too. Raft rejects duplicates, so its port gets a
-		// leading zero until it announces its new address.
+		// Another member is configured at this address, so that member has moved too. Raft rejects duplicate addresses,
+		// so that member's port gets a leading zero until the member announces its new address.
 		alias, owner := j.ClusterAddr, members[at].ServerID()
 		for slices.Contains(members.Addrs(), alias) {
 			host, port, _ := net.SplitHostPort(alias)
@@ -278,7 +279,7 @@ func (ms *membership) promote(rounds map[raft.ServerID]int) {
 	for _, m := range members {
 		id := m.ServerID()
 		status, ok := n.peers.Recent(m)
-		if m.Voter || !ok || !status.Healthy { // healthy implies caught up
+		if m.Voter || !ok || !status.Healthy { // a healthy node has caught up with the log
 			delete(rounds, id)
 			continue
 		}
@@ -302,7 +303,7 @@ func (ms *membership) promote(rounds map[raft.ServerID]int) {
 			n.logger.Info("promoted a node to voter", "node", m.ID)
 		}
 		n.leader.wake.Notify()
-		return // the configuration has changed
+		return // members and index are now outdated
 	}
 }
 
@@ -327,7 +328,7 @@ func (ms *membership) followMoves() {
 				"node", m.ID, "was", m.ClusterAddr, "is", addr, "error", err)
 			continue
 		}
-		return // the configuration has changed
+		return // members is now outdated
 	}
 }
 

@@ -30,11 +30,12 @@ import (
 // back. The old leader could not enforce that, because an operator usually transfers leadership in order to stop it.
 
 const (
-	// probation is how long a voter must be fit to lead before it gets a handover. Each setback doubles it.
+	// probation is how long a voter must be fit to lead before priorities move leadership to it. It doubles after each
+	// failed transfer to that voter, and each time that the voter leads only briefly.
 	probation = 10 * time.Second
 	// The following times are multiples of probation, so that tests can shorten them together.
-	maxProbationFactor = 360 // an hour
-	provenTenure       = 60  // a node that has led for ten minutes has no setbacks
+	maxProbationFactor = 360 // the longest probation: an hour
+	provenTenure       = 60  // leading for ten minutes resets a node's probation to the shortest
 	operatorsChoice    = 60  // a leader that an operator chose stays for ten minutes
 )
 
@@ -42,7 +43,7 @@ const (
 type preference struct {
 	node     *memberLayer
 	chosenAt task.Value[time.Time] // when an operator last made this node the leader
-	// withheld has the handovers that this node withholds as the leader, by node ID.
+	// withheld says, by node ID, why this leader does not yet transfer leadership to each voter that priorities prefer.
 	withheld task.Value[map[string]peer.Withheld]
 
 	mu       sync.Mutex
@@ -57,7 +58,7 @@ type voterRecord struct {
 	run      string    // the run ID of the voter's process
 	fitSince time.Time // zero while the voter is not fit to lead
 	unfit    string    // why the voter is not fit to lead
-	setbacks int       // consecutive short tenures and failed handovers
+	setbacks int       // consecutive times that the voter led only briefly, or a transfer to it failed
 }
 
 func (p *preference) unit() time.Duration { return cmp.Or(p.node.cfg.hooks.probation, probation) }
@@ -89,7 +90,8 @@ func (p *preference) run() {
 	}
 }
 
-// lead hands leadership over if a handover is due, and otherwise records why it is withheld.
+// lead transfers leadership to a voter that priorities prefer if that is due, and otherwise records what delays the
+// transfer.
 func (p *preference) lead(l *leaderView) {
 	to, due, withheld := p.decide()
 	p.withheld.Store(withheld)
@@ -99,15 +101,15 @@ func (p *preference) lead(l *leaderView) {
 	}
 	for _, w := range withheld {
 		if !w.Until.IsZero() && time.Until(w.Until) <= p.unit() {
-			// A node learns that its disk is slow only from writes, and an idle cluster has none. A read adds an entry.
+			// Shortly before a transfer, make the nodes write to disk by sending a read, which adds a log entry. A node
+			// learns that its disk is slow only from writes, and an idle cluster has none.
 			p.node.dispatch(l, newCall(request{kind: callRead}))
 			return
 		}
 	}
 }
 
-// noteLeader records that id leads. If the previous leader was another node, its tenure ends, and counts as a setback
-// if it was short.
+// noteLeader records that id leads. If another node led before, and only briefly, that node's probation doubles.
 func (p *preference) noteLeader(id raft.ServerID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -125,7 +127,7 @@ func (p *preference) noteLeader(id raft.ServerID) {
 	p.leader, p.ledSince = id, time.Now()
 }
 
-// noteFitness updates the records from the latest polls.
+// noteFitness updates, from the latest polls, the record of whether each voter is fit to lead.
 func (p *preference) noteFitness() {
 	n := p.node
 	voters := n.members().Voters().Without(n.cfg.NodeID)
@@ -148,8 +150,9 @@ func (p *preference) noteFitness() {
 	}
 }
 
-// whyUnfit returns "" if a voter could win an election quickly, and then serve all voters that are healthy now. An
-// unhealthy voter's report is ignored: if it is quarantined, it polls nobody and reports all others as unreachable.
+// whyUnfit returns why a voter should not lead. It returns "" if the voter could win an election quickly, and then
+// serve all voters that are healthy now. The links that an unhealthy voter reports are ignored: if it is quarantined,
+// it polls nobody and reports all others as unreachable.
 func (p *preference) whyUnfit(id string, responding map[string]peer.Status) string {
 	switch s := responding[id]; {
 	case !s.Healthy:
@@ -178,7 +181,7 @@ func (p *preference) probationOf(r voterRecord) time.Duration {
 	return min(p.unit()<<min(r.setbacks, 16), maxProbationFactor*p.unit())
 }
 
-// earnedPriority returns a voter's priority if it has passed its probation, and otherwise 0.
+// earnedPriority returns a voter's priority if the voter has been fit to lead for its whole probation, and otherwise 0.
 func (p *preference) earnedPriority(m member.Member) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -189,8 +192,9 @@ func (p *preference) earnedPriority(m member.Member) int {
 	return r.priority
 }
 
-// decide returns the voter to which this node should hand over if it leads, and why others that outrank it get no
-// handover. If this node has a priority and a slow disk, every voter outranks it.
+// decide returns the voter to which this node should transfer leadership now, if due is true. withheld says why other
+// voters with a higher priority than this node's must wait. If this node has a priority and a slow disk, every voter
+// counts as having a higher priority.
 func (p *preference) decide() (to member.Member, due bool, withheld map[string]peer.Withheld) {
 	own := p.node.cfg.LeaderPriority
 	if own > 0 && p.node.disk.warning() != "" {
@@ -237,7 +241,7 @@ func (p *preference) obstacle(r voterRecord) (w peer.Withheld) {
 // handOver tries to transfer leadership to a voter. It makes only one attempt, because writes pause during each.
 func (p *preference) handOver(l *leaderView, to member.Member) {
 	n := p.node
-	// The last poll may predate a crash or a restart.
+	// Query the target again, because the last poll may predate its crash or restart.
 	if _, responds := n.survey(n.members().Voters())[to.ID]; !responds || !n.changing.TryLock() {
 		return
 	}
@@ -248,7 +252,9 @@ func (p *preference) handOver(l *leaderView, to member.Member) {
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, responseTimeout)
 	defer cancel()
-	p.noteLeader(to.ServerID()) // so that any other leader, including this node, is a setback
+	// Record the target as the leader now, so that its probation doubles if any other node, including this one, leads
+	// next.
+	p.noteLeader(to.ServerID())
 	if slow := n.disk.warning(); slow != "" {
 		n.logger.Warn("giving up leadership, because " + slow)
 	}

@@ -16,8 +16,10 @@ import (
 // Its peers report how long ago the removal was at most, and the node compares that with its own uptime, so the clocks
 // need not agree.
 type rejoin struct {
-	node    *memberLayer
-	allowed atomic.Bool // true until the node is known to be a member; a later removal stops the node
+	node *memberLayer
+	// allowed reports whether the node may still ask to rejoin. It becomes false once the node is known to be a member,
+	// so that a later removal stops the node.
+	allowed atomic.Bool
 	removed task.Signal
 }
 
@@ -34,7 +36,8 @@ func (r *rejoin) request() bool {
 func (r *rejoin) run() {
 	n := r.node
 	defer r.allowed.Store(false)
-	// Only a member's probes succeed. Knowing a leader proves nothing: Raft sends a last append to a removed node.
+	// Wait until the leader responds to a probe, which it does only for a member. Knowing the leader does not prove
+	// membership, because Raft sends a last append to a removed node.
 	for r.allowed.Load() && n.sleep(peer.QuickPoll) && !n.freshness.confirmed() {
 		select {
 		case <-r.removed:
@@ -47,8 +50,8 @@ func (r *rejoin) run() {
 
 func (r *rejoin) join() {
 	n := r.node
-	// A handshake stops this node if a member knows that the node was removed after its start. The first member to
-	// report the removal may not know, because it was down or behind.
+	// Contact every member first: a handshake stops this node if a member knows that the node was removed after its
+	// start. The first member to report the removal may not know when it happened, because it was down or behind.
 	n.locator.ContactAll(n.ctx)
 	if n.ctx.Err() != nil {
 		return
@@ -58,7 +61,7 @@ func (r *rejoin) join() {
 	if _, err := bootstrap.Join(n.ctx, n.bootstrapConfig()); err != nil && n.ctx.Err() == nil {
 		n.fail(err)
 	}
-	// Lagging peers report the old removal until this node has applied its new membership.
+	// Wait until this node has applied its new membership. Until then, lagging peers may still report the old removal.
 	for n.sleep(peer.QuickPoll) {
 		if n.membership.includedAt.Load() > before && n.up.checkReplication() == nil {
 			return

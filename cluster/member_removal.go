@@ -30,15 +30,15 @@ func (ms *membership) remove(ctx context.Context, id string, stillWanted func() 
 	if !ok {
 		return noMember("id", id, members)
 	}
-	// This cluster's polls of the node are what keeps a second cluster there from serving, and the polls end with the
-	// removal.
+	// Refuse to remove a node that runs in a second cluster. Only this cluster's polls of the node keep that cluster
+	// from serving, and the polls would end with the removal.
 	status, err := n.network.Status(ctx, gone.ClusterAddr)
 	if err == nil && member.NodeID(status.ServerID) == id &&
 		status.ClusterID != "" && status.ClusterID != n.store.Identity().ClusterID {
 		return refuse(fmt.Sprintf("node %s is running in another cluster, %s", id, status.ClusterID),
 			"stop all nodes of that cluster first; if it shares no resource names with this one, stop only "+id)
 	}
-	// This check comes last, because the query above can take seconds.
+	// The quorum is checked last, because the query above can take seconds.
 	if err := ms.confirmQuorum(ctx, members, gone); err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (ms *membership) remove(ctx context.Context, id string, stillWanted func() 
 		}
 	}
 	if id == n.cfg.NodeID {
-		// The request is retried with the next leader.
+		// The leader does not remove itself. It transfers leadership, and the request is retried with the next leader.
 		if err := n.moveLeader(ctx, "", automatic); err != nil {
 			return err
 		}
@@ -59,7 +59,8 @@ func (ms *membership) remove(ctx context.Context, id string, stillWanted func() 
 		return err
 	}
 	ms.noteRemoval(gone.ServerID(), proposed)
-	if p := n.proposer.Load(); p != nil { // a release may follow before the next round
+	// Remove the node's waiters now. Otherwise a release before the next round of claims could grant them a lease.
+	if p := n.proposer.Load(); p != nil {
 		p.sweepOrphans(n.machine.Query(fsm.Waiting{}).Requests)
 	}
 	n.logger.Info("removed a node", "node", id, "instance", gone.Instance)
@@ -81,13 +82,13 @@ func (ms *membership) confirmQuorum(ctx context.Context, members member.List, go
 	}
 }
 
-// pollQuorum polls the members, and returns an error unless a quorum remains without the member gone, and grants would
-// continue.
+// pollQuorum polls the members, and returns an error if removing the member gone would leave no quorum or stop grants.
 func (ms *membership) pollQuorum(ctx context.Context, members member.List, gone member.Member) error {
 	n, asked := ms.node, time.Now()
 	n.peers.Poll(ctx)
-	// A node can respond without acknowledging entries, so only healthy ones can replace a live voter.
-	// A silent voter contributes nothing, and must stay removable when the others are, say, short of disk space.
+	// If the voter to remove is live, the remaining quorum must be healthy, because a node can respond without
+	// acknowledging entries. Otherwise responding is enough: a silent voter contributes nothing, and must stay
+	// removable when the others are, say, short of disk space.
 	_, live := n.peers.Since(gone, asked)
 	live = live || gone.ServerID() == n.serverID
 	others := members.Voters().Without(gone.ID)
@@ -116,7 +117,7 @@ func (ms *membership) pollQuorum(ctx context.Context, members member.List, gone 
 // time in a partition never counts against others.
 type silence map[raft.ServerID]time.Time
 
-// overdue updates s and returns a member that cfg allows to be removed.
+// overdue updates s, and returns a member that has been silent for cfg.RemoveDeadAfter and whose removal cfg allows.
 func (s silence) overdue(cfg Config, members member.List, responds func(member.Member) bool, now time.Time) (
 	dead member.Member, ok bool,
 ) {
@@ -148,7 +149,7 @@ func (ms *membership) removeDead(ctx context.Context, silent silence) {
 	}
 	n.logger.Warn("removing a dead node", "node", dead.ID, "after", n.cfg.RemoveDeadAfter)
 	stillSilent := func() error {
-		if !dead.Voter { // for a voter, the quorum check has just polled
+		if !dead.Voter { // a voter was just polled by the check of the quorum
 			n.peers.Poll(ctx)
 		}
 		if responds(dead) {
@@ -158,6 +159,6 @@ func (ms *membership) removeDead(ctx context.Context, silent silence) {
 	}
 	if err := ms.remove(ctx, dead.ID, stillSilent); err != nil {
 		n.logger.Warn("cannot remove a dead node", "node", dead.ID, "error", err)
-		delete(silent, dead.ServerID()) // retry after another period
+		delete(silent, dead.ServerID()) // retry after another RemoveDeadAfter
 	}
 }

@@ -50,7 +50,7 @@ func (n *memberLayer) moveLeader(ctx context.Context, target string, by initiato
 			err = n.handOver(ctx, l, to, by)
 		}
 		if errors.Is(err, raft.ErrNotLeader) || !n.leader.current().same(l) {
-			break // it may have succeeded despite an error
+			break // the transfer may have succeeded despite the error
 		}
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -79,7 +79,7 @@ func (n *memberLayer) transferTarget(ctx context.Context, name string) (member.M
 			ctx, cancel := context.WithTimeout(ctx, n.cfg.RaftTimeout)
 			status, err := n.network.StatusOf(ctx, m.ServerID(), m.ClusterAddr)
 			cancel()
-			if err == nil && status.AppliedIndex > 0 { // a quarantined or starting node reports none
+			if err == nil && status.AppliedIndex > 0 { // a quarantined or starting node reports no applied index
 				return m, nil
 			}
 		}
@@ -99,8 +99,8 @@ func (n *memberLayer) transferTarget(ctx context.Context, name string) (member.M
 	return to, nil
 }
 
-// handOver makes one attempt to transfer leadership, if l is still the current view. It pauses the proposer for at most
-// two election timeouts: one for the target to catch up, and one for its election.
+// handOver makes one attempt to transfer leadership, unless the leader or the term has changed since l. It pauses the
+// proposer for at most two election timeouts: one for the target to catch up, and one for its election.
 func (n *memberLayer) handOver(ctx context.Context, l *leaderView, to member.Member, by initiator) error {
 	n.transfers.Add(1)
 	paused := n.appending.Acquire(ctx)
@@ -183,7 +183,7 @@ func (n *memberLayer) awaitSuccessor(ctx context.Context) error {
 	return errNoSuccessor
 }
 
-// awaitView returns the first view with a known leader that satisfies ok.
+// awaitView waits until this node knows a leader and ok accepts the view of it, and returns that view.
 func (n *memberLayer) awaitView(ctx context.Context, ok func(*leaderView) bool) (*leaderView, error) {
 	for {
 		l := n.leader.current()

@@ -41,7 +41,7 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 		return result.Lease, err
 	}
 
-	boxed := fsm.Command(command) // allocated once
+	boxed := fsm.Command(command) // converted to the interface once, to save allocations
 	encode, err := n.encoder(ctx, boxed)
 	if err != nil {
 		return lease.Lease{}, err
@@ -63,7 +63,9 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 			result, err = n.verifyGrant(ctx, result)
 		}
 		if uncertain && result.Err != nil && result.Err.Reason == lease.ReasonWaitAgain {
-			err = result.Err // a resent attempt may have taken the position back; keep it for the client's retry
+			// Another attempt of this request may have taken the queue position back. Returning the error through err
+			// keeps that position for the client's retry.
+			err = result.Err
 		} else if uncertain && err == nil {
 			result, err = n.abandonDuplicate(ctx, how, command.Request, result)
 		}
@@ -82,8 +84,9 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 	if ctx.Err() != nil ||
 		errors.As(err, &e) && (e.Reason == lease.ReasonWaitAgain || e.Applied == lease.AppliedUnknown) {
 		if keyed && !w.queued.Load() {
-			// This may be a delayed attempt that replayed a grant which another attempt has delivered.
-			// Abandoning it would end a lease in use. If it did queue, the leader removes it as unclaimed.
+			// Do not abandon the request. It may be a delayed attempt that replayed a grant which another attempt has
+			// delivered, and abandoning it would end a lease in use. If it did queue, the leader removes it once no
+			// node claims it.
 			n.waits.remove(command.Request)
 		} else {
 			n.abandonLater(command.Request, keyed)
@@ -98,8 +101,9 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 	return result.Lease, err
 }
 
-// endedEarly reports whether a waiter was abandoned. The state machine gives such a waiter the same error as a wait
-// that has run out, which a client without an idempotency key would not retry.
+// endedEarly reports whether a waiter was removed from its queue before its wait had run out. The state machine gives
+// such a waiter the same error as for a wait that has run out, which a client without an idempotency key would not
+// retry.
 func endedEarly(err *lease.Error, c fsm.Acquire) bool {
 	return err.Code == lease.CodeLeaseHeld && err.Waited.Milliseconds() < c.Wait
 }
@@ -113,11 +117,11 @@ func acquireCommand(r *lease.AcquireRequest) fsm.Acquire {
 	}
 }
 
-// awaitGrant waits for the log entry that settles a queued request.
+// awaitGrant waits for the log entry that grants a queued request or ends its wait, and returns the result.
 func (n *Node) awaitGrant(
 	ctx context.Context, w *wait, begun time.Time, limit time.Duration, keyed bool,
 ) (fsm.Result, error) {
-	// The state machine enforces the limit. If it has not done so well after that, the outcome is unknown.
+	// The state machine ends the wait at limit. If no result has arrived responseTimeout later, the outcome is unknown.
 	timeout := limit + responseTimeout
 	again := keyed && limit > n.cfg.MaxWait
 	if again {
@@ -156,7 +160,7 @@ func (n *Node) awaitGrant(
 		}
 	}
 	select {
-	case r := <-w.ended: // settled concurrently
+	case r := <-w.ended: // the result arrived at the same moment
 		return r, nil
 	default:
 		return fsm.Result{}, why
@@ -177,12 +181,12 @@ func (n *Node) verifyGrant(ctx context.Context, result fsm.Result) (fsm.Result, 
 // waitAgain returns the response that tells a client to resume its wait.
 func (n *Node) waitAgain(id lease.RequestID, begun time.Time) *lease.Error {
 	e := n.machine.Query(fsm.Places{Requests: []lease.RequestID{id}}).Places[0].Waits
-	if e == nil { // this node's state is behind or ahead
+	if e == nil { // this node's state does not show the request in a queue, yet or any more
 		e = &lease.Error{Code: lease.CodeLeaseHeld, Reason: lease.ReasonWaitAgain, Position: 1, RetryAfter: time.Second}
 	}
 	e.Detail = "the request is still queued"
 	e.Procedure = "retry with the same idempotency key within 5 s to keep the queue position"
-	e.Waited = max(e.Waited, time.Since(begun)) // the state's waiting time is as of its last entry
+	e.Waited = max(e.Waited, time.Since(begun)) // the state counts the waiting time only up to its last entry
 	return e
 }
 
@@ -190,7 +194,8 @@ func (n *Node) waitAgain(id lease.RequestID, begun time.Time) *lease.Error {
 // for a retry on another node, and the others leave the queue and fail with [lease.CodeNoLeader]. It is idempotent.
 func (n *Node) EndWaits() { n.waits.drain() }
 
-// leaveQueue abandons a wait. That also abandons a concurrent grant, which must not be reported as held.
+// leaveQueue removes a waiter from its queue, and returns its result. If the waiter was granted at the same moment,
+// that lease ends too, and is reported as lost.
 func (n *Node) leaveQueue(ctx context.Context, w *wait) (fsm.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
@@ -213,8 +218,8 @@ func (n *Node) leaveQueue(ctx context.Context, w *wait) (fsm.Result, error) {
 	return fsm.Result{}, n.failure(context.Background(), errStopping, true)
 }
 
-// abandonDuplicate cleans up after a retried request. result may belong to an earlier attempt, while a later
-// one has queued again.
+// abandonDuplicate abandons the second queue position or lease that a retry of the request may have created, and
+// returns the result for the client. result may belong to an earlier attempt, while a later attempt has queued again.
 func (n *Node) abandonDuplicate(ctx context.Context, how request, id lease.RequestID, result fsm.Result) (
 	fsm.Result, error,
 ) {
@@ -227,32 +232,34 @@ func (n *Node) abandonDuplicate(ctx context.Context, how request, id lease.Reque
 		if _, err := n.write(ctx, fsm.Abandon{Request: id}); err != nil {
 			return fsm.Result{}, n.failure(ctx, errNoResponse, true)
 		}
-		// The grant had ended before the duplicate queued or, if this node's state is wrong, has just been abandoned.
+		// Do not deliver the granted lease. It had ended before the duplicate queued or, if this node's state is wrong,
+		// has just been abandoned.
 		if result.Err == nil {
 			return fsm.Result{}, n.failure(ctx, errUnconfirmedGrant, true)
 		}
 	}
-	// A duplicate can be granted until it is abandoned, so a refusal says nothing about it.
+	// Report an unknown outcome instead of the refusal, because a duplicate may have been granted before it was
+	// abandoned.
 	if result.Err != nil && (duplicate || how.unkeyed && !settles(how, result.Err)) {
 		return fsm.Result{}, n.unsettled(result.Err)
 	}
 	return result, nil
 }
 
-// abandonLater gives up the queue position or grant of a client that has gone. A keyed request first gets time for a
-// retry, which replaces the request ID and so makes the Abandon a no-op.
+// abandonLater gives up the queue position or grant of a client that has gone. A request with an idempotency key first
+// gets time for the client's retry, which replaces the request ID and so makes the Abandon a no-op.
 func (n *Node) abandonLater(id lease.RequestID, keyed bool) {
 	started := n.spawn(func() {
 		defer n.waits.remove(id)
 		for rounds := 0; keyed && rounds < unclaimedRounds; {
 			if !n.sleep(claimInterval) {
-				return // the leader removes the waiter as unclaimed
+				return // this node is stopping; the leader removes the waiter once no node claims it
 			}
-			if n.leader.current().known() { // no retry can succeed without a leader
+			if n.leader.current().known() { // count only time with a leader, because no retry can succeed without one
 				rounds++
 			}
 		}
-		// Keep trying: no other node knows that the grant was not delivered.
+		// Retry the Abandon until it succeeds: no other node knows that the grant was not delivered.
 		for ok := true; ok; ok = n.sleep(claimInterval) {
 			_, err := n.write(n.ctx, fsm.Abandon{Request: id})
 			if err == nil || n.ctx.Err() != nil {

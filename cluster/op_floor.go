@@ -20,7 +20,7 @@ func (n *Node) RaiseFloor(ctx context.Context, r lease.FloorRequest) (lease.Floo
 	}
 	if !r.Force {
 		auto, err := n.autoFloor()
-		if err != nil { // the clocks cannot be trusted
+		if err != nil { // the clocks cannot be trusted, so measure the limit from the last token
 			auto = n.machine.Info().LastToken
 		}
 		if limit := auto + lease.MaxRaise; r.AtLeast > limit {
@@ -43,7 +43,8 @@ func floorTooHigh(field string, limit lease.Token) error {
 	return e
 }
 
-// awaitGranting waits until grants resume after a committed change, so its errors never say "not applied".
+// awaitGranting waits until grants resume after a change of the floor, and returns the floor. The change is already
+// committed, so the errors never say "not applied".
 func (n *Node) awaitGranting(ctx context.Context) (lease.Floor, error) {
 	for {
 		floor, err := n.GetFloor(ctx)

@@ -44,17 +44,18 @@ func (n *Node) GetPause() lease.Pause {
 	if len(pause.RefusedStarts)+len(pause.UnknownSequences) == 0 || !n.leader.current().known() {
 		return pause
 	}
-	// This node may not have applied a start that the operator has just given.
+	// Catch up first: this node may not have applied a sequence's start that the operator has just requested.
 	ctx, cancel := context.WithTimeout(n.ctx, peer.PollInterval)
 	defer cancel()
-	_ = n.catchUp(ctx) // an older state only lists more names
+	_ = n.catchUp(ctx) // a failure is harmless: an older state only lists more sequences
 	names := n.refused.unresolved(peer.RefusedSequences{Starts: pause.RefusedStarts, Unknown: pause.UnknownSequences})
 	pause.RefusedStarts, pause.UnknownSequences = names.Starts, names.Unknown
 	return pause
 }
 
-// CheckResume refuses to end this node's pause while an application is known to wait for a start that could repeat values,
-// or a node has refused more starts than it could record.
+// CheckResume returns an error if this node's pause must not end yet. That is the case if an application is known to be
+// waiting to start a sequence whose values could repeat, or if a node has refused more such starts than it could
+// record.
 func (n *Node) CheckResume() error {
 	if !n.paused() {
 		return nil

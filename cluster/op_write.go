@@ -19,7 +19,7 @@ func (n *Node) Renew(ctx context.Context, r lease.RenewRequest) (lease.Lease, er
 	if err != nil {
 		return lease.Lease{}, err
 	}
-	result.Lease.Resource = r.Resource // a lease can have several resources
+	result.Lease.Resource = r.Resource // name the requested resource, because a lease can have several
 	return result.Lease, nil
 }
 
@@ -111,7 +111,7 @@ func (n *Node) Batch(ctx context.Context, r lease.BatchRequest) ([]lease.Operati
 	all := make([]lease.OperationResult, len(result.Batch))
 	for i, one := range result.Batch {
 		if renewed := r.Operations[i].Renew; renewed != nil && one.Err == nil {
-			one.Lease.Resource = renewed.Resource // as Renew does
+			one.Lease.Resource = renewed.Resource // name the requested resource, as Renew does
 		}
 		all[i] = lease.OperationResult{Err: one.Err, Lease: one.Lease, Range: one.Range, Replayed: result.Replayed}
 	}
@@ -180,7 +180,8 @@ func (n *Node) send(ctx context.Context, r request, encode func([]byte) []byte) 
 		if result.Err != nil && !settles(r, result.Err) {
 			return fsm.Result{}, true, n.unsettled(result.Err)
 		}
-		// A replayed batch has the results of its only execution.
+		// An earlier attempt may have changed what the failed operations found, so some of their errors become unknown
+		// outcomes. That does not apply to a replayed batch, which has the results of its only execution.
 		for i, one := range result.Batch {
 			if one.Err != nil && !result.Replayed && !settles(r, one.Err) {
 				result.Batch[i].Err = n.unsettled(one.Err)
@@ -198,8 +199,8 @@ func (n *Node) send(ctx context.Context, r request, encode func([]byte) []byte) 
 	return result, c.uncertain, nil
 }
 
-// settles reports whether the refusal of a request's last attempt also holds for its earlier attempts. Other refusals
-// can be caused by an earlier attempt, which may have used up a limit or removed the member.
+// settles reports whether the refusal of a request's last attempt proves that no earlier attempt succeeded. Some
+// refusals do not, because an earlier attempt can cause them, for example by using up a limit or removing the member.
 func settles(r request, refusal *lease.Error) bool {
 	if r.unkeyed && (refusal.Code == lease.CodeLeaseHeld || refusal.Code == lease.CodeSessionLost) {
 		return false // an earlier attempt may have got a lease that has ended since
@@ -224,7 +225,7 @@ func (n *Node) featureLevel(ctx context.Context, wanted int) (int, error) {
 		return level, nil
 	}
 	for end := time.Now().Add(holdTime); ; {
-		// A new cluster is busy until it has a floor.
+		// Retry while the error is too-busy, which a new cluster returns until it has a floor.
 		err := n.catchUp(ctx)
 		if !errors.Is(err, lease.ErrTooBusy) || time.Now().After(end) || !task.Sleep(ctx, maxBackoff) {
 			return n.machine.Info().Level, err

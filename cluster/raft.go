@@ -19,7 +19,7 @@ const (
 )
 
 func (n *Node) startRaft(restarted bool) error {
-	// Read this first: a running Raft may install a snapshot and empty the log.
+	// Read the last membership before starting Raft, which may install a snapshot and empty the log.
 	index, err := n.store.LastMembership()
 	if err != nil {
 		return err
@@ -46,7 +46,9 @@ func (n *Node) startRaft(restarted bool) error {
 	transport.MayCampaignUntrusted = (&untrustedCampaign{node: &n.viewLayer}).allowed
 	transport.Chosen = n.preference.noteChosen
 	defer func() {
-		if n.transport == nil { // also if NewRaft ends this goroutine; see storage.Store.RaftStable
+		// Close the transport unless Raft has started. This is deferred because a failed write can make NewRaft exit
+		// this goroutine; see storage.Store.RaftStable.
+		if n.transport == nil {
 			transport.Close()
 		}
 	}()
@@ -84,7 +86,7 @@ func (n *Node) restored() {
 	if hook := n.cfg.hooks.applied; hook != nil {
 		hook(n.machine.Info())
 	}
-	_ = n.store.SnapshotLoaded() // a failed write stops the node, and its responses
+	_ = n.store.SnapshotLoaded() // a failed write stops the node, which then sends no responses
 	n.divergence.digests.reset(n.digest())
 	n.freshness.settle()
 	if meta, err := n.store.Snapshots.Newest(); err == nil && meta != nil {

@@ -173,7 +173,8 @@ func (o *outbound) write(conn net.Conn) {
 	}
 }
 
-// take marks up to one frame of calls for a single term as sent. It returns false if the connection is broken.
+// take moves up to one frame of queued calls, all for the same term, to batch, and records them as sent. It returns
+// false if the connection is broken.
 func (o *outbound) take(batch []*call) ([]*call, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -271,7 +272,8 @@ func (o *outbound) outcomes(frame []byte) error {
 	return f.finish()
 }
 
-// noticed delivers the committed result of a wait before this node has applied it.
+// noticed handles the leader's message that a queued acquire has its result. It delivers that committed result to the
+// waiting request, before this node has applied the entry.
 func (o *outbound) noticed(data []byte) (err error) {
 	var s fsm.Settled
 	n := copy(s.Request[:], data)
@@ -281,7 +283,7 @@ func (o *outbound) noticed(data []byte) (err error) {
 	return err
 }
 
-// probed records the response to a probe.
+// probed records the leader's response to a probe: the index, age and digest of its state.
 func (o *outbound) probed(term uint64, sent time.Time, data []byte) error {
 	f := frameReader{b: data}
 	index, age, digest := f.uvarint(), f.uvarint(), f.uvarint()

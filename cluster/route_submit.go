@@ -142,7 +142,8 @@ func (w *deadline) stop() {
 	}
 }
 
-// awaitLeader returns nil when the view l is replaced, and errNoLeader at t.
+// awaitLeader waits until the leader or the term differs from l, and then returns nil. At time t it returns
+// errNoLeader.
 func (w *deadline) awaitLeader(l *leaderView, t time.Time) error {
 	select {
 	case <-l.changed:
@@ -158,8 +159,8 @@ func (w *deadline) awaitLeader(l *leaderView, t time.Time) error {
 
 // awaitOutcome waits for a call that was sent to l. After an error, the call must not be reused.
 //
-// When another leader appears, a retryable or unsent call returns errLeaderChanged at once, and any other
-// waits for oldLeaderGrace. Having no leader causes no retry, because the same one may return.
+// When another leader appears, a retryable or unsent call returns errLeaderChanged at once, and any other call waits
+// for oldLeaderGrace. A time without a leader causes no retry, because the same leader may return.
 func (w *deadline) awaitOutcome(l *leaderView, c *call, retryable bool) (outcome, error) {
 	changed := l.changed
 	limit := time.Now().Add(responseTimeout)
@@ -199,7 +200,7 @@ func (w *deadline) awaitOutcome(l *leaderView, c *call, retryable bool) (outcome
 			return outcomeNotApplied, reason
 		}
 		select {
-		case <-c.done: // finished concurrently
+		case <-c.done: // the outcome arrived at the same moment
 			return c.outcome, nil
 		default:
 		}

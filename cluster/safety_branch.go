@@ -8,8 +8,9 @@ import (
 	"github.com/highwater/highwater/internal/quorum"
 )
 
-// maxDeference is how long a candidate waits for a voter with a better log. That voter may be unable to win, and after
-// an ordinary restart no entry that only this voter has was acknowledged.
+// maxDeference is the longest that a candidate waits for a voter with a better log to be elected. The wait is limited
+// because that voter may be unable to win. Giving up is safe after an ordinary restart: no entry that only that voter
+// has was acknowledged.
 const maxDeference = 30 * time.Second
 
 // untrustedCampaign keeps untrusted nodes from outvoting a node that has more of the log, or that knows the end of the
@@ -21,7 +22,9 @@ type untrustedCampaign struct {
 	seen  time.Time // when this node last found a better log
 }
 
-// allowed implements raftnet.Transport.MayCampaignUntrusted.
+// allowed reports whether this node, whose log ends with last, may start an election that needs untrusted votes. It
+// returns false, for up to maxDeference, while a reachable voter has a better log. It is
+// raftnet.Transport.MayCampaignUntrusted.
 func (c *untrustedCampaign) allowed(last member.Entry) bool {
 	n := c.node
 	voters := n.members().Voters()
@@ -47,8 +50,9 @@ func (c *untrustedCampaign) allowed(last member.Entry) bool {
 	return true
 }
 
-// termMayEndAt reports whether a candidate need not wait for any log that ends in the same term as its own. That term's
-// leader may be unable to win, but it must report what it has committed. Both of these must hold:
+// termMayEndAt reports whether a candidate, whose log ends with last, need not wait for any voter whose log ends in the
+// same term. That term's leader may be unable to win, but it must have reported what it has committed. Both of these
+// must hold:
 //
 //   - The candidate has all of that, and all that the leader may still commit, so it lacks nothing that a client gets.
 //   - It has only committed entries, or a majority of the voters has the rest too. Any successor then inherited those

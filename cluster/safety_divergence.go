@@ -23,7 +23,8 @@ const (
 	compareInterval = peer.PollInterval / 4
 
 	seeDivergence = "see Diverged state in docs/incidents.md"
-	// lastTokenIs is part of every reason for a quarantine, because the operator must continue above that token.
+	// lastTokenIs introduces the node's last token in every reason for a quarantine, because a recovery must continue
+	// above that token.
 	lastTokenIs = "; its last token is "
 )
 
@@ -47,12 +48,12 @@ type divergence struct {
 	witnesses   task.Value[map[raft.ServerID]witness]
 	// probed has the last probedDigest of each node. Probes use an open connection, so they continue when polls fail.
 	probed sync.Map
-	// doubtedAt is the index at which a voter last began to differ, or that no majority has confirmed in time. A leader
-	// needs a confirmation at or after it.
+	// doubtedAt is the index at which a voter's digest last began to differ, or whose digest no majority has confirmed
+	// in time. A leader serves only once a quorum has confirmed its digest at that index or later.
 	doubtedAt atomic.Uint64
 }
 
-// witness is the state of the comparison with one voter.
+// witness is the state of the comparison of this node's digests with those of one voter.
 type witness struct {
 	run     string   // the run ID of the voter's process; its next process may have other data
 	pending digestAt // a digest whose entry this node has not applied yet; zero if there is none
@@ -73,7 +74,9 @@ func (d *divergence) run() {
 	for n.sleep(compareInterval) {
 		voters := n.members().Voters()
 		if asked := time.Now(); d.judge(voters, asked.Add(-peer.RecentContact)) != "" {
-			n.survey(voters) // voters may have been restored since their reports, above all those that are down now
+			// Query the voters again, and count only their new responses. A voter may have been restored from a copy
+			// since its last status, above all if it is down now.
+			n.survey(voters)
 			if reason := d.judge(voters, asked); reason != "" {
 				d.quarantine(reason)
 				return
@@ -89,8 +92,8 @@ func (d *divergence) run() {
 	}
 }
 
-// judge evaluates the latest reports. It returns the reason for a quarantine if a majority contradicts this node. A
-// voter's history counts only if it was queried at or after since.
+// judge evaluates the digests and histories that the voters last reported. It returns the reason for a quarantine if a
+// majority contradicts this node. A voter's history counts only if it was queried at or after since.
 //
 // A voter that is down must not count, because it may return on another copy of its disk.
 func (d *divergence) judge(voters member.List, since time.Time) (reason string) {
@@ -135,7 +138,8 @@ func (d *divergence) withLastToken(reason string) string {
 	return fmt.Sprintf("%s%s%d", reason, lastTokenIs, max(stored.Info().LastToken, d.node.machine.Info().LastToken))
 }
 
-// doubt makes a leader wait for a confirmation at index or later. It reports whether that raised doubtedAt.
+// doubt makes a leader stop serving until a quorum has confirmed its digest at index or later. It reports whether that
+// raised doubtedAt.
 func (d *divergence) doubt(index uint64) bool {
 	if index <= d.doubtedAt.Load() {
 		return false
@@ -165,7 +169,7 @@ func (d *divergence) recordProbe(from raft.ServerID, digest digestAt) {
 	d.probed.Store(from, probedDigest{digest, time.Now()})
 }
 
-// reported returns a voter's latest digest, or zero if it is silent, quarantined or restarting.
+// reported returns the latest digest that a voter has sent, or zero if the voter is silent, quarantined or restarting.
 func (d *divergence) reported(m member.Member) (latest digestAt) {
 	if status, ok := d.node.peers.Recent(m); ok {
 		latest = digestAt{status.AppliedIndex, status.Digest}
@@ -180,8 +184,8 @@ func (d *divergence) reported(m member.Member) (latest digestAt) {
 	return latest
 }
 
-// compare updates the witnesses from the latest reports. The witness of a voter without a report is reset, so that an
-// outdated verdict never counts toward a majority.
+// compare compares each voter's latest digest with this node's, and stores the results in witnesses. The result for a
+// voter that reports no digest is cleared, so that an outdated result never counts toward a majority.
 func (d *divergence) compare(voters member.List) {
 	witnesses := make(map[raft.ServerID]witness, len(voters))
 	for _, m := range voters.Without(d.node.cfg.NodeID) {
@@ -195,7 +199,8 @@ func (d *divergence) compare(voters member.List) {
 			witnesses[m.ServerID()] = witness{run: w.run}
 			continue
 		}
-		if w.pending.index == 0 { // otherwise keep the older digest, or a lagging node would never compare any
+		// Keep a pending digest until this node reaches its index. A lagging node would otherwise never compare any.
+		if w.pending.index == 0 {
 			w.pending = reported
 		}
 		verdict := d.digests.compare(w.pending)
@@ -216,7 +221,8 @@ func (d *divergence) compare(voters member.List) {
 // The process keeps running, so that its status and metrics can say why.
 func (d *divergence) quarantine(reason string) {
 	n := d.node
-	reason = d.withLastToken(reason) // a leader has stopped granting; see doubt
+	// The last token is final here, because a leader stops granting as soon as its digest is in doubt.
+	reason = d.withLastToken(reason)
 	d.refuseRequests(reason)
 	n.cancel()
 	d.dissenters.Store(nil)

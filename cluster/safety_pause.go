@@ -16,8 +16,9 @@ func (n *baseLayer) paused() bool { return n.cfg.Paused != nil && n.cfg.Paused()
 // onlyJoins reports whether this node, while it is empty, must not help to form a cluster.
 func (n *baseLayer) onlyJoins() bool { return n.cfg.Formed && !n.paused() }
 
-// pauseRefusal returns an error if the voters that respond are a majority only with paused ones. So a node that an
-// operator forgot to pause issues nothing, even if it leads, and a node that is paused by mistake causes no outage.
+// pauseRefusal returns the error that refuses grants if the unpaused voters that respond are not a majority, and some
+// voter is paused. So a node that an operator forgot to pause issues nothing, even if it leads, and a node that is
+// paused by mistake causes no outage.
 func (n *baseLayer) pauseRefusal() *lease.Error {
 	if !n.paused() && len(n.network.Paused()) == 0 {
 		return nil
@@ -71,7 +72,8 @@ func (n *baseLayer) effectOnPause(voters member.List, newcomer member.Member) st
 	switch {
 	case before == nil && after != nil:
 		return "it is paused and grants would stop"
-	case before != nil && len(all)-len(after) >= quorum.Of(len(all)): // a silent voter can return unpaused
+	// Count silent voters as unpaused here, because they can return unpaused.
+	case before != nil && len(all)-len(after) >= quorum.Of(len(all)):
 		return "its vote could end the pause of " + strings.Join(before, ", ")
 	}
 	return ""

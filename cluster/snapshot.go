@@ -22,8 +22,9 @@ const (
 	// A mostly empty segment of the log counts as shortSegmentWeight. Three such segments and the current segment fill
 	// snapshotBytes of the disk.
 	shortSegmentWeight = snapshotBytes / 3
-	// Replay time depends on the number of operations, so a snapshot is also taken when their weight reaches
-	// snapshotBytes or, if that is more, the size of the last snapshot. This bounds the extra disk writes.
+	// Replay time depends on the number of operations, so each counts as operationWeight bytes in a second total. A
+	// snapshot is also taken when that total reaches snapshotBytes or, if that is more, the size of the last snapshot,
+	// which bounds the extra disk writes.
 	operationWeight = 256
 	// trailingBytes of log stay behind a snapshot, for followers that lag a little.
 	trailingBytes = snapshotBytes / 8
@@ -41,10 +42,10 @@ type snapshotter struct {
 	lastSize   atomic.Int64 // bytes in the last snapshot
 	catchingUp atomic.Bool  // a follower may still need the log after a snapshot that it was sent
 	wake       task.Signal
-	counted    atomic.Uint64 // the index of the last call of countSegments
+	counted    atomic.Uint64 // the log index up to which mostly empty segments have been counted
 }
 
-// applied counts an entry of size bytes.
+// applied counts an applied entry of size bytes toward the next snapshot.
 func (s *snapshotter) applied(o fsm.Outcome, size int) {
 	operations := 0
 	for i := range o.Results {
@@ -54,8 +55,8 @@ func (s *snapshotter) applied(o fsm.Outcome, size int) {
 	s.add(int64(size) + entryWeight)
 }
 
-// countSegments counts the short segments before an applied entry, which a snapshot can now free. The replay after a
-// restart counts them again.
+// countSegments counts the mostly empty log segments before an applied entry toward the next snapshot, which can free
+// them. The replay after a restart counts them again.
 func (s *snapshotter) countSegments(index uint64) {
 	s.add(int64(s.node.store.ShortSegments(s.counted.Swap(index), index)) * shortSegmentWeight)
 }
@@ -87,14 +88,14 @@ func (s *snapshotter) run() {
 		s.operations.Store(0)
 		err := s.keepTrailing(s.pending.Swap(0))
 		if err == nil && n.leader.current().self {
-			// Raft refuses a snapshot directly after a configuration change.
+			// Commit an empty entry first, because Raft refuses a snapshot directly after a configuration change.
 			err = n.await(n.ctx, n.raft.Load().Barrier(0))
 		}
 		if err == nil {
 			err = n.await(n.ctx, n.raft.Load().Snapshot())
 		}
 		if n.ctx.Err() != nil {
-			return // keep the lock: Raft may still be writing
+			return // keep Snapshots.Exclusive locked: Raft may still be writing the snapshot
 		}
 		n.store.Snapshots.Exclusive.Unlock()
 		if err != nil {
@@ -128,7 +129,8 @@ func (s *snapshotter) bytesToKeep() int64 {
 	if !s.catchingUp.Swap(false) {
 		return trailingBytes
 	}
-	// The log is kept this time in any case, because a follower is healthy a little before it is current.
+	// Decide whether the next snapshot keeps the longer log too. This snapshot keeps it in any case, because a follower
+	// is healthy a little before it is current.
 	for _, m := range n.members().Without(n.cfg.NodeID) {
 		if status, responds := n.peers.Recent(m); responds && !status.Healthy && n.leader.current().self {
 			s.catchingUp.Store(true)
@@ -203,7 +205,7 @@ func (s confirmedSnapshot) confirmed() bool {
 		case <-time.After(n.pollTimeout()):
 		}
 		if slices.ContainsFunc(others, func(m member.Member) bool { return n.divergence.agreedAt(m) >= s.index }) {
-			return true // a query may be hanging
+			return true // the background comparison has found agreement, although a query may be hanging
 		}
 		before := applied
 		if applied = n.machine.Info().Index; applied == before {

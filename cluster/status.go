@@ -165,7 +165,9 @@ func (n *Node) nodeStatus(m member.Member, role Role, commit uint64) NodeStatus 
 		var own peer.Status
 		n.addHealth(&own)
 		s.setHealth(own)
-		if n.network.OwnExpiry() != "" { // open connections still work, but no peer accepts a new one
+		// With an expired certificate, this node is unhealthy: open connections still work, but no peer accepts a new
+		// one.
+		if n.network.OwnExpiry() != "" {
 			s.Healthy, s.Cause = false, peer.CauseCertificateExpired
 		}
 		s.LastContact, s.Paused, s.LeaderPriority = 0, n.paused(), n.cfg.LeaderPriority
@@ -214,7 +216,7 @@ func (s *NodeStatus) setUnhealthy(reason string, f peer.Failure) {
 		reason += ": " + f.Detail
 	}
 	s.Healthy, s.Cause, s.Reason, s.OwnReason, s.ClusterWarning = false, f.Cause, reason, reason, ""
-	s.FilesDisappeared = false // the member may have stopped
+	s.FilesDisappeared = false // the old value may be outdated, because the member may have stopped
 }
 
 // behind returns how far applied lags commit. The two may have been read at different times.
@@ -244,7 +246,9 @@ func (n *Node) addStatus(s *peer.Status) {
 		return
 	}
 	s.Term, s.LastIndex, s.CommitIndex = r.CurrentTerm(), r.LastIndex(), r.CommitIndex()
-	s.MayCommit = n.transport.MayCommit() // first, because the commit index is final only after a step-down
+	// Read MayCommit before the uncommitted entries. The commit index is final only after a step-down, which a
+	// MayCommit of 0 shows.
+	s.MayCommit = n.transport.MayCommit()
 	s.WouldDiscard, s.FirstUncommitted = n.transport.WouldDiscard(), n.transport.FirstUncommitted()
 	if l.self {
 		s.Role, s.Withheld = peer.RoleLeader, n.preference.withheld.Load()
@@ -341,7 +345,8 @@ func (n *Node) addHealth(s *peer.Status) {
 	healthy, reason := n.health()
 	expiring, expiry := n.expiryWarning()
 	reason, configured := joinReasons(expiring, reason, n.disk.warning(), n.dnsWarning()), ""
-	if n.cfg.Warnings != nil { // shortened, because they travel in every handshake
+	// The warnings are truncated, because they travel in every handshake.
+	if n.cfg.Warnings != nil {
 		configured = strings.ToValidUTF8(fmt.Sprintf("%.2000s", strings.Join(n.cfg.Warnings(), "; ")), "?")
 	}
 	if why := n.unprotected(); healthy && why != "" {

@@ -16,10 +16,12 @@ import (
 )
 
 const (
-	// maxFloorAdvance is how far the clocks may be ahead of the state's rate limit, which falls behind them while the
-	// cluster is down or idle. It protects the floor from clocks that agree on the wrong year.
+	// maxFloorAdvance is how far the automatic floor may be above the state's current limit on tokens
+	// (fsm.Info.Ceiling) for a leader to advance the floor. That limit falls behind the clocks while the cluster is
+	// down or idle. The bound protects the floor from clocks that agree on the wrong year.
 	maxFloorAdvance = 180 * tokensPerDay
-	// maxFloorLag is how far a running leader lets the rate limit fall behind.
+	// maxFloorLag is how far a running leader lets fsm.Info.Ceiling fall behind the automatic floor before it advances
+	// the floor.
 	maxFloorLag  = 30 * tokensPerDay
 	tokensPerDay = lease.Token(24*60*60) * lease.TokensPerSecond
 
@@ -29,8 +31,9 @@ const (
 
 // clocks summarizes the wall clocks of some members.
 type clocks struct {
-	// now is the latest reading within peer.MaxClockSkew of a time that a majority has reached: the latest, because that
-	// node may have set the floor of a lost branch. So a minority can move it neither forward nor back by much.
+	// now is the latest clock reading that is within peer.MaxClockSkew of a time that a majority has reached. So a
+	// minority of clocks can move it neither forward nor back by much. It is the latest such reading, because that
+	// clock may have set the floor of a branch of the log that was lost.
 	now      time.Time
 	majority bool  // a majority of the members has responded
 	err      error // set if this node's clock is unset, or another node's differs from it
@@ -59,8 +62,8 @@ func (n *viewLayer) clocksOf(members member.List, others map[string]peer.Status)
 	return c
 }
 
-// protect reports whether the floor can advance to the clocks, and why that may not put it above every token that any
-// branch of the log has issued.
+// protect reports whether the floor can advance to the automatic floor of these clocks. doubt, unless empty, says why
+// the floor may not end up above every token that any branch of the log has issued.
 func (c clocks) protect(info fsm.Info) (advance bool, doubt string) {
 	switch at := c.now.UTC().Format(time.RFC3339); {
 	case c.floor() < info.LastToken:
@@ -94,7 +97,7 @@ func (n *viewLayer) unprotected() string {
 		return fmt.Sprintf("the cluster is below feature level %d", fsm.LevelRollback)
 	}
 	c := n.clocksOf(voters, n.peers.AllSince(voters, time.Now().Add(-peer.RecentContact)))
-	c.now = c.now.Add(time.Second) // the other nodes' readings are lower bounds
+	c.now = c.now.Add(time.Second) // allow a second, because the other nodes' readings are lower bounds
 	_, doubt := c.protect(info)
 	return doubt
 }

@@ -30,17 +30,18 @@ type freshness struct {
 
 	mu      sync.Mutex
 	reached leaderMark
-	pending leaderMark // a mark whose index is not applied here yet; zero if there is none
+	pending leaderMark // the next update of the state's age, whose index is not applied here yet; or zero
 }
 
-// leaderMark says that the serving leader of term had everything that was acknowledged before at, up to index.
+// leaderMark says that the state at index has everything that was acknowledged before the time at, according to the
+// serving leader of term. A node that has applied index is therefore current as of that time.
 type leaderMark struct {
 	at          time.Time
 	term, index uint64
 }
 
-// mark records m, which takes effect once its index has been applied. An earlier pending mark of that term is kept,
-// because it takes effect sooner.
+// mark records that the state is current as of m.at once m.index has been applied. An earlier leaderMark of the same
+// term that is still pending is kept instead, because it takes effect sooner.
 func (f *freshness) mark(m leaderMark) {
 	f.mu.Lock()
 	if m.term > f.pending.term {
@@ -50,8 +51,8 @@ func (f *freshness) mark(m leaderMark) {
 	f.settle()
 }
 
-// settle makes the pending mark take effect if its index has been applied. It must be called whenever the state has
-// changed.
+// settle updates the state's age from the pending leaderMark, if its index has been applied. It must be called whenever
+// the state has changed.
 func (f *freshness) settle() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -62,13 +63,16 @@ func (f *freshness) settle() {
 	if m.at.After(f.reached.at) {
 		f.reached.at = m.at
 	}
-	if f.term() == m.term { // a later leader may have other entries there
+	// Count the node as caught up in m.term only if that is still its term. A later leader may have other entries at
+	// that index.
+	if f.term() == m.term {
 		f.reached.term = m.term
 	}
 	f.pending = leaderMark{}
 }
 
-// confirmed reports whether anything was marked since the start, which proves that this node has been a member.
+// confirmed reports whether a leader has confirmed this node's state as current since the node started, which proves
+// that the node has been a member.
 func (f *freshness) confirmed() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

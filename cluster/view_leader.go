@@ -84,8 +84,8 @@ func (w *leaderWatch) observe() {
 	if r == nil || n.ctx.Err() != nil {
 		return
 	}
-	// These reads are not atomic. A mixed view is harmless: the receiver of a request checks the term, so
-	// does the proposer's first entry, and the next observation corrects it.
+	// These reads are not atomic, so the state, the term and the leader may not belong together. That is harmless: the
+	// receiver of a request checks the term, so does the proposer's first entry, and the next call corrects the view.
 	state, term := r.State(), r.CurrentTerm()
 	addr, id := n.transport.Leader()
 	self := n.serverID

@@ -15,16 +15,16 @@ import (
 	"github.com/highwater/highwater/internal/quorum"
 )
 
-// agree waits until every listed node has reported its instance ID and is either empty or already in the
-// cluster that they form. It returns the members. A node that can join gets clusterExists at the first sign of
-// any other cluster.
+// agree waits until every node in --initial-cluster has reported its instance ID, and is either empty or already in the
+// cluster that those nodes form. It returns that cluster's members. If cfg.Join is set, it returns a clusterExists
+// error at the first sign of any other cluster.
 func agree(ctx context.Context, cfg Config, own member.Identity) (member.List, error) {
 	if err := CheckList(cfg.InitialCluster, own.NodeID); err != nil {
 		return nil, err
 	}
 	var lastLine time.Time
 	began := time.Now()
-	ready := began // when a node was last missing
+	ready := began // the last time at which a listed node was missing
 	retry := time.NewTicker(pollInterval)
 	defer retry.Stop()
 	for {
@@ -46,8 +46,8 @@ func agree(ctx context.Context, cfg Config, own member.Identity) (member.List, e
 		if formed != nil && found != "" && found != formed.ClusterID() {
 			formed = nil
 		}
-		// Once a quorum has formed the cluster, the new cluster may itself cause the error at --join, and waiting
-		// protects nothing.
+		// An error from the address in --join is ignored once a quorum has formed the cluster. The new cluster may
+		// itself cause that error, and waiting would protect nothing.
 		if formed != nil && (doubt == nil || hasQuorum(formed, responses)) {
 			return formed, nil
 		}
@@ -56,9 +56,10 @@ func agree(ctx context.Context, cfg Config, own member.Identity) (member.List, e
 			return nil, clusterExists(id)
 		}
 		members, waiting, err := judge(cfg, own, responses)
-		// A cluster that knows this node gives the most precise error, so it comes first.
+		// A handshake from a cluster that has this node as a member gives the most precise error, so check for that
+		// first.
 		if call != nil {
-			// Persist the refusal: the calls stop once that cluster has removed this node.
+			// Store the refusal to form a cluster: the other cluster's handshakes stop once it has removed this node.
 			own.Refused = replacedDisk(own, call.ClusterID).Error()
 			return nil, errors.Join(storedRefusal(own, cfg.Store.Dir()), cfg.Store.SaveIdentity(own))
 		}
@@ -103,7 +104,8 @@ func (id clusterExists) Error() string {
 	return fmt.Sprintf("--initial-cluster: cluster %s already exists", string(id))
 }
 
-// existing returns the ID of a cluster that called this node, was found at --join or has a listed node, or "".
+// existing returns the ID of a cluster that already exists, or "". That is a cluster that has dialed this node, was
+// found at --join, or contains a node in --initial-cluster.
 func existing(found string, call *peer.Hello, responses []response) string {
 	if call != nil {
 		return call.ClusterID
@@ -190,8 +192,8 @@ func sameFloor(cfg Config, s peer.Status) bool {
 	return s.TokenFloor == "" || s.TokenFloor == cfg.TokenFloor
 }
 
-// judge evaluates one round of responses. It returns the members, what is still awaited, or an error that
-// waiting cannot fix.
+// judge evaluates one round of responses from the listed nodes. It returns the members of the new cluster, the reasons
+// to keep waiting, or an error that waiting cannot fix.
 func judge(cfg Config, own member.Identity, responses []response) (members member.List, waiting []string, err error) {
 	wait := func(r response, format string, args ...any) {
 		waiting = append(waiting, fmt.Sprintf("%s (%s): ", r.node.ID, r.node.ClusterAddr)+fmt.Sprintf(format, args...))
@@ -218,7 +220,7 @@ func judge(cfg Config, own member.Identity, responses []response) (members membe
 		r.node.Instance = instance
 		members = append(members, r.node)
 		if r.status.HasState {
-			// Report this even while other nodes are missing.
+			// A node that belongs to a cluster without this instance is an error even while other nodes are missing.
 			if err := checkState(own, r); err != nil {
 				return nil, nil, err
 			}

@@ -47,11 +47,11 @@ type Config struct {
 	InitialCluster member.List // from member.ParseList
 	TokenFloor     string      // the value of --token-floor, which all nodes must share
 	AutoFloor      bool        // the floor is automatic, so the clocks must be checked
-	// OnlyJoins, if set, reports whether the node must not form a cluster now. The node still takes its place in a
-	// cluster that the others have formed with this instance. The Network must have the same function.
+	// OnlyJoins, if set, reports whether the node must not form a cluster now. The node still becomes a member of a
+	// cluster that the others have already formed with this instance. peer.Config.OnlyJoins must be the same function.
 	OnlyJoins func() bool
-	// Quiet is how long to wait after all listed nodes are up. One of them may have a replaced disk and
-	// belong to a cluster whose other members are not listed.
+	// Quiet is how long to wait before forming a cluster, once all listed nodes are up. One of them may have a replaced
+	// disk, and belong to a cluster whose other members are not listed and have yet to contact it.
 	Quiet time.Duration
 	// Observe, if set, receives each response from a listed address.
 	Observe func(member.Member, peer.Status)
@@ -96,13 +96,13 @@ func formOrJoin(ctx context.Context, cfg Config, own member.Identity) (members m
 		if _, exists := errors.AsType[clusterExists](err); !exists {
 			return members, "", err
 		}
-		// Persist the refusal: that cluster may be out of reach at the next start.
+		// Store the refusal to form a cluster: the existing cluster may be out of reach at the next start.
 		own.Refused = err.Error()
 		if err := cfg.Store.SaveIdentity(own); err != nil {
 			return nil, "", err
 		}
 	}
-	// A request to join can take many seconds, and the listed nodes would seem silent meanwhile.
+	// Keep polling the listed nodes. A request to join can take many seconds, and they would seem silent meanwhile.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func(cfg Config) {
@@ -113,8 +113,8 @@ func formOrJoin(ctx context.Context, cfg Config, own member.Identity) (members m
 	if listed {
 		cfg.Logger.Info("not forming a new cluster", "reason", own.Refused,
 			"hint", "if that cluster is permanently gone, empty "+cfg.Store.Dir())
-		// The cluster may have just been formed with this instance, by a node that missed one poll. It can
-		// need this node's vote before it has a leader to ask.
+		// Before each request to join, check whether the existing cluster was just formed with this instance, which one
+		// missed poll can hide. That cluster may need this node's vote before it has a leader to accept the request.
 		join := cfg.Join
 		cfg.Join = func(ctx context.Context) (string, error) {
 			first := decided(cfg, own, poll(ctx, cfg, own))

@@ -13,16 +13,17 @@ func (e Entry) Compare(o Entry) int {
 	return cmp.Or(cmp.Compare(e.Term, o.Term), cmp.Compare(e.Index, o.Index))
 }
 
-// TermStride is the least number of terms that an election skips when it may start a new branch of the log.
+// TermStride is the least number of terms that an election skips if its voters may have been restored from earlier
+// copies. Such an election may start a new branch of the log, which lacks entries that were once committed.
 const TermStride = 64
 
-// History lists committed entries that tell one branch of the log from all others: the two entries around
-// each recent skip of terms, and the last committed entry. A missing entry can hide a contradiction, but
-// never cause one.
+// History lists committed entries that distinguish one branch of the log from all others: the two entries around each
+// recent skip of terms (see TermStride), and the last committed entry. An entry that is missing from the list can hide
+// a contradiction between two histories, but never cause one.
 type History []Entry
 
-// Contradicts reports whether no log can have both h and the given entries, because terms never fall along a
-// log.
+// Contradicts reports whether no single log can contain both h and the given entries. It relies on the rule that terms
+// never fall along a log.
 func (h History) Contradicts(entries ...Entry) bool {
 	for _, a := range h {
 		for _, b := range entries {

@@ -86,7 +86,7 @@ func NewInstance() string {
 	return hex.EncodeToString(b[:])
 }
 
-// maxInitial keeps the initial list small enough for a handshake.
+// maxInitial is the most nodes in --initial-cluster. It keeps that list small enough for a handshake.
 const maxInitial = 31
 
 // Member is one node of a cluster. Its JSON form is stored on disk and sent between nodes.

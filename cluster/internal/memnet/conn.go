@@ -23,11 +23,11 @@ type conn struct {
 	host  *Host
 	peer  *conn
 	addr  address
-	share float64 // this connection's fraction of Link.Spread
+	share float64 // the fraction of Link.Spread that is added to this connection's delay
 
 	inbox    []packet
 	buffered int       // bytes in inbox
-	last     time.Time // when the last packet arrives, or the peer's close
+	last     time.Time // the arrival time of the last packet, or of the peer's close
 	closed   bool
 	reset    bool
 	refused  bool // the peer was closed when a write reached it
@@ -40,8 +40,8 @@ type packet struct {
 	arrives time.Time
 }
 
-// blocked is the state of a Read or Write that waits. Whoever changes the conditions of the wait sets the timer to when
-// the call can continue.
+// blocked is the state of a Read or Write that waits. Any code that changes what the call waits for must set the timer
+// to the time at which the call can continue.
 type blocked struct {
 	deadline time.Time
 	waiting  bool

@@ -18,11 +18,12 @@ const Latency = 100 * time.Microsecond
 
 // Link describes the faults of one direction between two hosts. The zero Link has none.
 type Link struct {
-	// Cut holds back all data, closes and dials until it is false again.
+	// Cut delays all data, and the closing and opening of connections, until Cut is false again.
 	Cut bool
 	// Reject refuses new connections, as a firewall does.
 	Reject bool
-	// Delay applies to every connection. Each adds its own fixed share of Spread.
+	// Delay is added to the transit time of every connection. Each connection also adds its own fixed fraction of
+	// Spread.
 	Delay, Spread time.Duration
 	// Loss is the probability that a write must be retransmitted, which delays its connection by 0.2 to 1 s.
 	Loss float64
@@ -126,7 +127,7 @@ func (n *Network) passes(from, to *Host) bool {
 	return !from.unplugged && !to.unplugged && !n.links[route{from, to}].Cut
 }
 
-// wait releases the lock until a channel is ready.
+// wait unlocks n.mu until it can receive from ready or cancel, and then locks n.mu again.
 func wait[T any](n *Network, ready <-chan T, cancel <-chan struct{}) {
 	n.mu.Unlock()
 	defer n.mu.Lock()

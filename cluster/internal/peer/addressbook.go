@@ -21,10 +21,10 @@ type AddressBook struct {
 	routes    map[raft.ServerID]route
 }
 
-// route is the address to dial next. It is valid while the configured address stays the same.
+// route has the address at which to dial a member next. It is valid while the configured address stays the same.
 type route struct{ configured, addr string }
 
-// Announced returns the address that a node is said to have, or "".
+// Announced returns the address that a node has announced, or that its followers have reported for it, or "".
 func (b *AddressBook) Announced(id raft.ServerID) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -34,8 +34,9 @@ func (b *AddressBook) Announced(id raft.ServerID) string {
 // Learn records an address of a node.
 func (b *AddressBook) Learn(id raft.ServerID, addr string) { b.announce(id, addr, nil) }
 
-// announce records the address from a handshake. The configured address does not overwrite a new one: a node
-// and a copy of it connect alternately, and the leader must get to see the difference.
+// announce records the address that a node gave in a handshake. If that is the configured address, it does not replace
+// an address that was announced earlier: a node and a copy of it connect alternately, and the leader must see the
+// second address to detect the copy.
 func (b *AddressBook) announce(id raft.ServerID, addr string, members member.List) {
 	m, _ := members.Find(member.NodeID(id))
 	b.mu.Lock()
@@ -45,7 +46,8 @@ func (b *AddressBook) announce(id raft.ServerID, addr string, members member.Lis
 	}
 }
 
-// Forget discards an announced address. A newer address stays, because the node may not announce it again.
+// Forget discards a node's announced address if it is still addr. A newer address stays, because the node may not
+// announce it again.
 func (b *AddressBook) Forget(id raft.ServerID, addr string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -66,7 +68,7 @@ func (b *AddressBook) pick(id raft.ServerID, configured string) string {
 // dialed records the result of dialing addr. After a failure, pick returns the next candidate.
 func (b *AddressBook) dialed(id raft.ServerID, configured, addr string, reached bool) {
 	if !reached && b.pick(id, configured) != addr {
-		return // a concurrent attempt has already moved on
+		return // a concurrent dial has already switched to the next address
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()

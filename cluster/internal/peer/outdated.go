@@ -20,9 +20,9 @@ func (e outdatedError) Error() string {
 		e.node, cmp.Or(e.version, "an unknown version"), version.Oldest, version.UpgradeAdvice)
 }
 
-// checkRelease returns an outdatedError if s is from a node that is too old. The first two releases report any text
-// that their build has set. So may a program that embeds a node. If this node's own version is such a text, it has
-// nothing to compare with, and refuses no peer.
+// checkRelease returns an outdatedError if s is from a node that is too old. A version that is not a release number
+// counts as too old: the first two releases report any text that their build has set. A program that embeds a node may
+// set such a text too. If this node's own version is such a text, the node refuses no peer.
 func (n *Network) checkRelease(s Status) error {
 	if version.TooOld(s.Version) && !version.TooOld(n.cfg.Version) {
 		return outdatedError{member.NodeID(s.ServerID), s.Version}
@@ -30,8 +30,9 @@ func (n *Network) checkRelease(s Status) error {
 	return nil
 }
 
-// explainRefusal is the response to an outdated member's status query, so that its list of nodes has the advice too. It
-// reports no log, state or feature level, and so counts toward nothing.
+// explainRefusal returns the Status for an outdated member that queries this node. Its Reason is why, so that the
+// member's own list of nodes shows the advice too. The Status has no log, state or feature level, so the member cannot
+// base any decision on it.
 func (n *Network) explainRefusal(own member.Identity, why error) Status {
 	s := n.self(own)
 	s.FeatureLevel, s.Initial, s.Reason = 0, nil, why.Error()

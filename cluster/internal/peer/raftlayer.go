@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// RaftLayer returns Raft's share of the cluster port. Its Dial takes addresses built by RaftAddress. Closing
-// it leaves the port open.
+// RaftLayer returns the layer through which Raft accepts and dials its connections on the cluster port. Its Dial takes
+// addresses built by RaftAddress. Closing the layer leaves the port open.
 func (n *Network) RaftLayer() raft.StreamLayer {
 	layer := &streamLayer{network: n, conns: make(chan net.Conn)}
 	layer.ctx, layer.cancel = context.WithCancel(n.ctx)

@@ -27,7 +27,7 @@ type Status struct {
 	HasState    bool   `json:"has_state"`
 	// FeatureLevel is the highest level that the binary supports.
 	FeatureLevel int `json:"feature_level,omitempty"`
-	// ConfigIndex is the value of Config.MemberAt.
+	// ConfigIndex is the log index of the latest configuration that includes the node, or 0.
 	ConfigIndex uint64 `json:"config_index,omitempty"`
 	// Initial is the cluster's first configuration or, on a node without state, its --initial-cluster.
 	Initial member.List `json:"initial,omitempty"`
@@ -54,19 +54,20 @@ type Status struct {
 	// TrustGainedIn is the term of the last serving leader with which this process has caught up, or 0 if its log may
 	// lack committed entries that it once had.
 	TrustGainedIn uint64 `json:"caught_up_in,omitempty"`
-	// History and LastEntry come from the node's storage. A quarantined node reports neither.
+	// History has the committed entries that identify the node's branch of the log, and LastEntry is the end of its
+	// log. A quarantined node reports neither.
 	History   member.History `json:"history,omitempty"`
 	LastEntry member.Entry   `json:"last_entry,omitzero"`
 	// WouldDiscard means that the log ends with requests that this process appended as a leader, and has not committed.
 	WouldDiscard bool `json:"would_discard,omitempty"`
 	// FirstUncommitted is the first entry that this process appended as a leader, and has not committed.
 	FirstUncommitted member.Entry `json:"first_uncommitted,omitzero"`
-	// MayCommit is the index up to which this process, as a leader, could still commit without a further request, or 0
-	// once it has stepped down.
+	// MayCommit is the highest index that this process, as a leader, could still commit without sending another request
+	// to a follower. It is 0 once the process has stepped down.
 	MayCommit uint64 `json:"may_commit,omitzero"`
 	Healthy   bool   `json:"healthy,omitempty"`
 	Reason    string `json:"reason,omitempty"` // why the node is unhealthy, or a warning
-	// OwnReason and ClusterWarning are the parts of Reason, if it has a warning about the whole cluster.
+	// If Reason includes a warning about the whole cluster, ClusterWarning is that warning, and OwnReason is the rest.
 	OwnReason      string `json:"own_reason,omitempty"`
 	ClusterWarning string `json:"cluster_warning,omitempty"`
 	// Unreachable lists the voters that do not respond to this node, by node ID.
@@ -81,7 +82,7 @@ type Status struct {
 	FilesDisappeared bool `json:"files_disappeared,omitzero"`
 	// SlowDisk means that the node warns about the latency of its writes.
 	SlowDisk bool `json:"slow_disk,omitempty"`
-	// Withheld has the handovers by priority that a leader withholds, by node ID.
+	// Withheld says, by node ID, why a leader does not yet transfer leadership to each voter that priorities prefer.
 	Withheld map[string]Withheld `json:"withheld,omitempty"`
 	// Conflict is the latest sign of split brain that the node knows of.
 	Conflict *Conflict `json:"called,omitempty"`
@@ -94,18 +95,19 @@ type Status struct {
 // Clock returns a lower bound on what the node's wall clock shows now. The Status must come from the Monitor.
 func (s Status) Clock() time.Time { return time.UnixMilli(s.WallMS).Add(time.Since(s.received)) }
 
-// RefusedSequences has the names in requests that a pause has refused.
+// RefusedSequences names the sequences whose requests a node has refused because it was paused.
 type RefusedSequences struct {
 	Starts  []string `json:"starts,omitempty"`
 	Unknown []string `json:"unknown,omitempty"` // unknown sequences whose values were requested
-	// Overflowed means that Starts was full, and lacks a name that matters.
+	// Overflowed means that Starts was full, and lacks a sequence whose start could repeat values.
 	Overflowed bool `json:"overflowed,omitzero"`
 }
 
-// Withheld says why a voter gets no handover by priority.
+// Withheld says why the leader does not transfer leadership to a voter that priorities prefer.
 type Withheld struct {
-	Reason string    `json:"reason"`
-	Until  time.Time `json:"until,omitzero"` // by the leader's clock; zero if it lasts as long as Reason
+	Reason string `json:"reason"`
+	// Until is when the delay ends, by the leader's clock. It is zero if the delay lasts as long as Reason applies.
+	Until time.Time `json:"until,omitzero"`
 }
 
 // Conflict says that another cluster's leader has dialed a node of this cluster as its own member.
@@ -145,7 +147,9 @@ func (n *Network) self(own member.Identity) Status {
 		Paused:       n.cfg.Paused != nil && n.cfg.Paused(),
 	}
 	withdrawn := own.Refused != "" || n.cfg.OnlyJoins != nil && n.cfg.OnlyJoins()
-	if !s.HasState && !withdrawn { // a withdrawn node hides its list, or the listed nodes could form a cluster with it
+	// A node that must not form a cluster hides its --initial-cluster, or the listed nodes could form a cluster with
+	// it.
+	if !s.HasState && !withdrawn {
 		s.Initial = n.cfg.InitialCluster
 	}
 	if n.cfg.MemberAt != nil {

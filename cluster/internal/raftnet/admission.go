@@ -24,11 +24,13 @@ import (
 // No connection outlives its process, so the rule is applied to connections. It thus covers every kind of request, and
 // followers of every release. A leader that cannot admit a quorum loses its contact with them, and steps down.
 
-// process is one run of another node.
+// process is another node from one start to its exit, as identified by its run ID.
 type process struct {
-	run      string
-	seenIn   uint64    // this node's term after the first handshake
-	seenAt   time.Time // only compared with other readings of the monotonic clock, which may stop
+	run    string
+	seenIn uint64 // this node's term after its first handshake with the process
+	// seenAt is the time of that first handshake. It is compared only with other readings of the monotonic clock, which
+	// may stop while the machine is suspended.
+	seenAt   time.Time
 	admitted atomic.Bool
 }
 
@@ -52,9 +54,9 @@ type admittingConn struct {
 	process   *process
 }
 
-// Write decides whether to wait for admission by the kind of request, not by this node's state, which may have changed
-// since Raft made the request. A candidate's request fits one write, so every write before the admission starts a
-// request.
+// Write delays a leader's request until the receiving process is admitted, and lets a candidate's request through. It
+// decides by the request's first byte, not by this node's state, which may have changed since Raft made the request. A
+// candidate's request fits one write, so every write before the admission starts a request.
 func (c *admittingConn) Write(b []byte) (int, error) {
 	if len(b) > 0 && b[0] != requestVoteRPC && b[0] != requestPreVoteRPC {
 		if err := c.transport.admit(c.process); err != nil {

@@ -24,7 +24,7 @@ func (t *Transport) dropCompacted(req *raft.AppendEntriesRequest) {
 	if err != nil || end == 0 || first != 0 && req.PrevLogEntry >= first {
 		return
 	}
-	// After an error, Raft rejects the request and the leader retries.
+	// An error in reading the snapshot is ignored: Raft then rejects the request, and the leader retries.
 	if meta, _ := t.store.Snapshots.Newest(); meta != nil && meta.Index > req.PrevLogEntry {
 		req.Entries = req.Entries[min(meta.Index, end)-req.PrevLogEntry:]
 		req.PrevLogEntry, req.PrevLogTerm = meta.Index, meta.Term

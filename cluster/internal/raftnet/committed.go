@@ -15,14 +15,14 @@ import (
 // leader that lacks committed entries. The log then has two branches, which share no term (trust.go), and Raft would
 // overwrite either with the other. The transport refuses such requests instead.
 
-// branch is what a node has seen of its leaders' logs.
+// branch has what the transport keeps in order to refuse leaders whose logs contradict its committed entries.
 type branch struct {
 	received    atomic.Pointer[raft.AppendEntriesRequest] // the last received request that had entries
 	refusedTerm atomic.Uint64
 }
 
-// committedWith returns the commit index that arrived with the entries that Raft is about to store, or 0. Raft adopts
-// it only after the write.
+// committedWith returns the commit index that arrived with the entries that Raft is about to store, or 0. Raft itself
+// adopts that index only after the write.
 func (t *Transport) committedWith(entries []*raft.Log) uint64 {
 	if req := t.branch.received.Load(); req != nil && req.Entries[len(req.Entries)-1] == entries[len(entries)-1] {
 		t.branch.received.CompareAndSwap(req, nil) // drop the request, which may be large
@@ -36,7 +36,7 @@ func (t *Transport) Refuses(term uint64) bool {
 	return term != 0 && term == t.branch.refusedTerm.Load()
 }
 
-// history updates and returns the store's History.
+// history brings the store's History up to Raft's commit index, and returns it.
 func (t *Transport) history() member.History {
 	if r := t.raft(); r != nil {
 		_ = t.store.Commit(r.CommitIndex()) // a failed write stops the node
@@ -66,16 +66,19 @@ func (t *Transport) refusesLeader(term uint64, contradicts func() bool) bool {
 	if r == nil {
 		return false
 	}
-	if term >= r.CurrentTerm() && contradicts() && term >= r.CurrentTerm() { // an outdated leader proves nothing
+	// The term is checked before and after the comparison, because an outdated leader's log may differ harmlessly.
+	if term >= r.CurrentTerm() && contradicts() && term >= r.CurrentTerm() {
 		t.branch.refusedTerm.Store(term)
 	}
-	// Raft's response would depose a leader with a lower term, although it may serve a restored majority. A leader that
-	// is merely outdated loses its quorum without the response.
+	// Without a leader, also refuse a sender with a lower term instead of letting Raft respond. Raft's response would
+	// depose the sender, which may lead a majority that was restored from earlier copies. A sender that is merely
+	// outdated loses its quorum even without that response.
 	leader, _ := t.Leader()
 	return t.Refuses(term) || leader == "" && term < min(r.CurrentTerm(), t.store.History().Last().Term)
 }
 
-// contradicts reports whether a leader's entries rule out committed ones. Beyond the log's end, Raft's check suffices.
+// contradicts reports whether a leader's entries conflict with entries that this node knows to be committed. It returns
+// false for entries beyond the end of this node's log, where Raft's own check suffices.
 func (t *Transport) contradicts(entries []*raft.Log) bool {
 	if len(entries) == 0 || entries[0].Index > t.raft().LastIndex() {
 		return false
@@ -83,7 +86,8 @@ func (t *Transport) contradicts(entries []*raft.Log) bool {
 	history := t.history()
 	return slices.ContainsFunc(entries, func(e *raft.Log) bool {
 		own, ok := t.stored(e.Index)
-		if ok && own.Term == e.Term { // logs that v0.4.0 and older wrote can have a term twice
+		// Compare the data too: in logs that v0.4.0 and older wrote, two branches can have the same term.
+		if ok && own.Term == e.Term {
 			return own.Type == raft.LogCommand && !bytes.Equal(own.Data, e.Data)
 		}
 		return ok && e.Index <= history.Last().Index || history.Contradicts(member.Entry{Index: e.Index, Term: e.Term})

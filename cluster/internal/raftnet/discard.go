@@ -18,14 +18,14 @@ import (
 // leader has committed it either, unless a rollback has lost that leader's entries: they would have cost this node the
 // election.
 
-// ownEntries is the end of the log, as far as this process has appended it as a leader.
+// ownEntries has the entries at the end of the log that this process has appended as a leader.
 type ownEntries struct {
 	mu sync.Mutex
 	// entries is empty, or consecutive up to the log's last entry, counting a write in progress. No other leader has
 	// changed the log since the first of them was appended. The entries at the front may be committed.
 	entries []*raft.Log
 
-	discardedIn atomic.Uint64 // the last term for which discard's result is stored
+	discardedIn atomic.Uint64 // the last term whose first write, as returned by discard, has been stored
 }
 
 func (o *ownEntries) add(entries []*raft.Log, committed uint64) {
@@ -36,7 +36,7 @@ func (o *ownEntries) add(entries []*raft.Log, committed uint64) {
 	}), entries...)
 }
 
-// forget must be called when another leader changes the log.
+// forget clears the entries. It must be called when another leader changes the log.
 func (o *ownEntries) forget() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -51,7 +51,7 @@ func (t *Transport) uncommitted() []*raft.Log {
 	return slices.DeleteFunc(slices.Clone(t.own.entries), func(e *raft.Log) bool { return e.Index <= committed })
 }
 
-// discardable returns the uncommitted entries from the first command on.
+// discardable returns this process's own uncommitted entries, starting at the first command among them.
 func (t *Transport) discardable() []*raft.Log {
 	entries := t.uncommitted()
 	first := slices.IndexFunc(entries, func(e *raft.Log) bool { return e.Type == raft.LogCommand })

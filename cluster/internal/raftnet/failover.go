@@ -19,11 +19,11 @@ import (
 // sends TimeoutNow to its own Raft. The votes that follow are Raft's, so wrong evidence can cost an election, but not
 // safety.
 
-// evidence says that the process that led in a term is gone.
+// evidence is this node's own finding that the process that led in a term has exited or stopped leading.
 type evidence struct {
 	term    uint64
 	found   time.Time
-	expires time.Time // before any follower's election timer can fire
+	expires time.Time // when the finding stops counting, which is before any follower's election timer can fire
 }
 
 // Suspect runs an early election if the leader's process is gone. The caller has lost an established connection to the
@@ -63,8 +63,8 @@ func (t *Transport) isGone(ctx context.Context, leader raft.ServerID, addr strin
 	}
 }
 
-// hasHungUp waits until the connections that the leader opened are closed. They stay open if only a proxy in front of
-// it has stopped.
+// hasHungUp waits until the connections that the leader opened are closed, and returns false if ctx is done first. They
+// stay open if only a proxy in front of the leader has stopped.
 func (t *Transport) hasHungUp(ctx context.Context, leader raft.ServerID) bool {
 	for t.network.IsDialedBy(leader) {
 		if !task.Sleep(ctx, time.Millisecond) {
@@ -122,8 +122,9 @@ func (t *Transport) canvass(ctx context.Context, leader raft.ServerID, term uint
 	return false
 }
 
-// solicit asks a voter for its pre-vote until the voter grants it, because the voter may not have its own evidence yet.
-// It returns false if the voter is unreachable, or its pre-vote does not allow an ordinary election.
+// solicit asks a voter for its pre-vote until the voter grants it, because the voter may not yet have found out that
+// the leader is gone. It returns false if the voter is unreachable, or the pre-vote does not count for an election in
+// the very next term (see isOrdinary).
 func (t *Transport) solicit(ctx context.Context, voter member.Member, term uint64, vacant func() bool) bool {
 	for pause := time.Millisecond; vacant(); pause = min(2*pause, t.timeout/20) {
 		last := t.store.LastEntry()
@@ -150,13 +151,14 @@ func (t *Transport) preVoteEarly(r *raft.Raft, req *raft.RequestPreVoteRequest) 
 		return true
 	}
 	if r.CurrentTerm() != e.term {
-		return false // the election has begun
+		return false // the next term's election has already begun
 	}
 	if raft.ServerID(req.ID) > t.id && req.LastLogIndex > 0 {
 		req.LastLogIndex--
 	}
 	if leader, leaderID := r.LeaderWithID(); leader != "" {
-		req.Addr = t.EncodePeer(leaderID, leader) // see relaxVoteChecks
+		// Give the request the old leader's address, because Raft refuses any other candidate while it knows a leader.
+		req.Addr = t.EncodePeer(leaderID, leader)
 	}
 	return true
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/highwater/highwater/cluster/internal/task"
 )
 
-// automaticMark replaces the address in a TimeoutNow request, which Raft does not read, if no operator asked for the
-// transfer.
+// automaticMark identifies a leadership transfer that no operator asked for. It replaces the address in the TimeoutNow
+// request, which Raft does not read.
 const automaticMark = "automatic"
 
 // HandOver waits until a follower has the whole log, then tells it to campaign. The caller must append no entries until
@@ -50,7 +50,8 @@ func (t *Transport) HandOver(ctx context.Context, id raft.ServerID, addr raft.Se
 func (t *Transport) StepDown(ctx context.Context, term uint64) bool {
 	select {
 	case t.received <- raft.RPC{Command: t.moveTo(term + 1), RespChan: make(chan raft.RPCResponse, 1)}:
-		t.abstainUntil.Store(time.Now().Add(3 * t.timeout)) // by then, the other voters have campaigned
+		// Do not campaign until the other voters have had time to do so.
+		t.abstainUntil.Store(time.Now().Add(3 * t.timeout))
 		return true
 	case <-ctx.Done():
 		return false

@@ -69,7 +69,8 @@ func (f *follower) heard(sent time.Time, term uint64, accepted bool) {
 func (t *Transport) LedAt(term uint64) time.Time {
 	var times []time.Time
 	voters, needed := t.otherVoters()
-	now := time.Now() // read before the term is checked
+	// Read the clock before checking the term, so that this node still led at that time.
+	now := time.Now()
 	if needed == 0 && t.checkTerm(term) == nil {
 		return now
 	}
@@ -80,7 +81,8 @@ func (t *Transport) LedAt(term uint64) time.Time {
 		}
 		f.mu.Unlock()
 	}
-	if needed == 0 || len(times) < needed || t.checkTerm(term) != nil { // the configuration must be that leader's
+	// Check the term last, because the voters that were read above must be those of that term's leader.
+	if needed == 0 || len(times) < needed || t.checkTerm(term) != nil {
 		return time.Time{}
 	}
 	slices.SortFunc(times, time.Time.Compare)

@@ -27,7 +27,7 @@ func (t *Transport) withhold(id raft.ServerID, req *raft.AppendEntriesRequest) e
 	return nil
 }
 
-// sendableTo returns the last index that a node may get in req.
+// sendableTo returns the highest index that req may carry to a node: the commit index, unless the node is a voter.
 func (t *Transport) sendableTo(id raft.ServerID, req *raft.AppendEntriesRequest) uint64 {
 	r := t.raft()
 	if committed := r.CommitIndex(); !isVoter(r, id, req, committed) {

@@ -21,8 +21,9 @@ func transferTime(bytes int) time.Duration { return time.Duration(bytes) * time.
 // LimitAppends lowers the most bytes in flight to each follower. It must be called before Raft starts.
 func (t *Transport) LimitAppends(bytes int) { t.maxBytes = min(bytes, maxAppendBytes) }
 
-// fitAppend returns the leading entries that fill limit, and whether they do. Raft limits only their number, and
-// continues after the last entry that the request has when the call returns.
+// fitAppend returns the leading entries that fill limit bytes, or all entries if they are smaller. full reports whether
+// the limit was reached. Raft limits only the number of entries. Shortening its request is safe, because it continues
+// after the last entry that the request has when the call returns.
 func fitAppend(entries []*raft.Log, limit int) (_ []*raft.Log, full bool) {
 	size := 0
 	for i, entry := range entries {
@@ -33,8 +34,9 @@ func fitAppend(entries []*raft.Log, limit int) (_ []*raft.Log, full bool) {
 	return entries, false
 }
 
-// nextLimit returns the size limit that follows a request. It keeps requests well within rpcTimeout, so that a
-// follower on a thin link makes steady progress and its heartbeats are not queued behind megabytes.
+// nextLimit returns a follower's new limit of bytes in flight, given the result of the last request. The limit keeps
+// requests well within rpcTimeout, so that a follower on a slow link makes steady progress and its heartbeats are not
+// queued behind megabytes.
 func nextLimit(limit int, full bool, took time.Duration, err error) int {
 	switch {
 	case err != nil:

@@ -50,7 +50,8 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress,
 	return nil
 }
 
-// transfer is the source of an outgoing snapshot. Each read shows that the connection has taken the previous data.
+// transfer reads the data of an outgoing snapshot, and tracks its progress. Each read shows that the connection has
+// accepted the previous data.
 type transfer struct {
 	data   io.Reader
 	readAt task.Value[time.Time]
@@ -97,7 +98,8 @@ func historyIn(req *raft.InstallSnapshotRequest) (h member.History) {
 	return append(h, member.Entry{Index: req.LastLogIndex, Term: req.LastLogTerm})
 }
 
-// reject responds with an error. It drains a snapshot, because the next request follows it.
+// reject responds to an RPC with an error. If the RPC carries a snapshot, reject reads and discards the data first,
+// because the next request follows it on the connection.
 func reject(rpc raft.RPC, err error) {
 	go func() {
 		if rpc.Reader != nil {
@@ -127,7 +129,8 @@ func (t *Transport) install(rpc raft.RPC, req *raft.InstallSnapshotRequest) bool
 	var responded bool
 	result, err := t.store.Snapshots.Install(req.LastLogIndex, req.LastLogTerm, func() bool {
 		if r := t.raft(); r != nil && req.Term >= r.CurrentTerm() {
-			// The snapshot hides its skips of terms, and whether it includes everything that this node had.
+			// This node stops being trusted, because a snapshot does not show whether it includes every entry that the
+			// node had. A snapshot does not show its skips of terms either, so record those from the sender's history.
 			t.trust.lostIn.Store(req.Term)
 			covered := slices.DeleteFunc(historyIn(req), func(e member.Entry) bool { return e.Index > req.LastLogIndex })
 			if t.store.Commit(0, covered[:len(covered)-1]...) != nil {
@@ -153,8 +156,8 @@ func (t *Transport) install(rpc raft.RPC, req *raft.InstallSnapshotRequest) bool
 		}
 		rpc.Respond(&raft.InstallSnapshotResponse{Term: term, Success: true}, nil)
 	case result.Diverged && response.Error == nil:
-		// Until it restarts, Raft would vote by the last index of the discarded log. The leader gets no
-		// acknowledgement.
+		// Stop the node, without acknowledging the snapshot. Until it restarts, Raft would vote by the last index of
+		// the discarded log.
 		t.store.Fail(hint.With(errors.New("a received snapshot replaced a diverged log"), "start the node again"))
 		return false
 	default:

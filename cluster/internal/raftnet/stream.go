@@ -23,12 +23,14 @@ import (
 // the same term again, and a failed write stops the node (Ongaro's dissertation, section 10.2.1).
 
 const (
-	// sparePause is how long the stream to a spare follower pauses, unless it is over spareLag entries behind.
+	// sparePause is how long the leader pauses the stream to a follower that the quorum did not need, unless that
+	// follower is over spareLag entries behind.
 	sparePause = 10 * time.Millisecond
 	spareLag   = 4
 	// streamCheck is how often an idle stream checks that it is still needed, and the pause after a failed dial.
 	streamCheck = time.Second
-	// maxBacklog is by how much the requests that queue for a follower's disk may outlast two round trips.
+	// A stream is closed if the follower's disk would need more than two round trips plus maxBacklog to write the
+	// requests in flight.
 	maxBacklog = 100 * time.Millisecond
 	// entryOverhead is about how many bytes an entry takes in addition to its data.
 	entryOverhead = 64
@@ -44,8 +46,8 @@ type stream struct {
 	id        raft.ServerID
 	addr      raft.ServerAddress
 	header    raft.AppendEntriesRequest // the fields that all requests have in common
-	wake      task.Signal               // wakes the sender
-	changed   sync.Cond                 // signals await
+	wake      task.Signal               // wakes the goroutine that sends entries
+	changed   sync.Cond                 // wakes the callers of await
 
 	conn           *appendConn // nil until the stream is connected
 	closed         bool
@@ -67,7 +69,8 @@ type sentAppend struct {
 	at    time.Time
 }
 
-// continueStream streams the entries that follow a request, which the follower has accepted. f.mu must be held.
+// continueStream makes the follower's stream continue after req, which the follower has accepted. It starts a stream if
+// there is none. f.mu must be held.
 func (t *Transport) continueStream(f *follower, id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest) {
 	s := f.stream
 	if !s.serves(addr, req.Term) {
@@ -171,7 +174,8 @@ func (s *stream) sendNext(conn *appendConn) bool {
 	var stuckAt uint64
 	req.Entries, size, stuckAt = t.commands(req.PrevLogEntry+1, min(last, sendable), req.Term, room)
 	req.LeaderCommitIndex = t.raft().CommitIndex()
-	if t.checkTerm(req.Term) != nil { // checked after the reads of the log
+	// The term must be checked after the log is read; see checkTerm.
+	if t.checkTerm(req.Term) != nil {
 		return false
 	}
 
@@ -180,7 +184,8 @@ func (s *stream) sendNext(conn *appendConn) bool {
 	if stuckAt != 0 {
 		s.changed.Broadcast()
 	}
-	if last > max(sendable, lastIndexOf(&req)) { // nothing signals a commit
+	// A nonvoter gets entries only once they are committed. Nothing signals a commit, so poll for it.
+	if last > max(sendable, lastIndexOf(&req)) {
 		s.pausedUntil = time.Now().Add(pollInterval)
 		s.wake.Notify()
 	}
@@ -205,7 +210,8 @@ func (s *stream) setDeadline() {
 	_ = s.conn.SetReadDeadline(deadline) // fails only on a closed connection
 }
 
-// receive handles responses until one is not an acknowledgement. Raft's own request then finds out why.
+// receive handles responses until one is not an acknowledgement, and then closes the stream. Raft's next request finds
+// the cause of the failure.
 func (s *stream) receive(conn *appendConn) {
 	f := s.follower
 	for open := true; open; {
@@ -221,17 +227,19 @@ func (s *stream) receive(conn *appendConn) {
 	}
 }
 
-// acknowledge completes the oldest request.
+// acknowledge records that the follower has stored the oldest request in flight.
 func (s *stream) acknowledge() {
 	f, done, now := s.follower, s.inFlight[0], time.Now()
 	s.inFlight = s.inFlight[:copy(s.inFlight, s.inFlight[1:])]
 	s.bytes -= done.bytes
 	s.setDeadline()
-	// A follower handles one request at a time, so this one began when it arrived or when the previous one ended.
+	// Estimate the follower's write time. It handles one request at a time, so it began this request on arrival or at
+	// the end of the previous request.
 	took := min(now.Sub(done.at)-f.roundTrip, now.Sub(s.ackedAt))
 	f.writes.add(took)
 	if s.backlogged(took - transferTime(done.bytes)) {
-		// Raft's own request overtakes the queue with a single write, and leaves only duplicates in the queue.
+		// Close the stream, and forget the earlier, faster writes. Raft's own request then overtakes the queued
+		// requests with a single write, and makes them harmless duplicates.
 		f.writes = samples{}
 		f.writes.add(took)
 		s.close()
@@ -248,8 +256,8 @@ func (s *stream) acknowledge() {
 	}
 }
 
-// backlogged records the time of a write, and reports whether the follower's disk has become too slow for the requests
-// that it already has. One slow write says nothing about the next.
+// backlogged records how long a write took, and reports whether the follower's disk has become too slow for the
+// requests in flight. It uses the faster of the last two writes, because one slow write says nothing about the next.
 func (s *stream) backlogged(write time.Duration) bool {
 	each := min(write, s.lastWrite)
 	s.lastWrite = write

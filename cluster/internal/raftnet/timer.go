@@ -18,17 +18,17 @@ const (
 	// electionWrites is how many writes an election can need in a row: term and vote, on the candidate and then on a
 	// voter. Each takes two fsyncs, where a write to the log takes one.
 	electionWrites = 4
-	// maxElectionTimeout limits the growth of the timeout. Raft waits up to twice as long.
+	// maxElectionTimeout limits the growth of the election timeout. Raft randomly waits up to twice the timeout.
 	maxElectionTimeout = 4 * time.Second
 )
 
-// electionTimer follows the rounds of Raft's candidate.
+// electionTimer tracks this node's rounds of pre-votes, in order to set the timeout of each election.
 type electionTimer struct {
 	mu       sync.Mutex
 	timeout  time.Duration               // Raft's current ElectionTimeout
 	preVote  *raft.RequestPreVoteRequest // the latest round, in which Raft sends the same request to every voter
 	granted  int                         // pre-votes in that round, including this node's
-	ordinary int                         // the granted pre-votes that Raft counts
+	ordinary int                         // the granted pre-votes that are passed on to Raft; see isOrdinary
 }
 
 // gaveUp reports whether Raft has begun a pre-vote for a later term. The caller holds e.mu.
@@ -50,13 +50,14 @@ func failuresBefore(term, lastLogTerm uint64) uint64 {
 }
 
 func (t *Transport) timeoutAfter(failures uint64) time.Duration {
-	// Most writes are to the log, but during an election the latest is a term or a vote.
+	// The median is of writes to the log, and a term or a vote takes twice as long. During an election, the latest
+	// write is itself a term or a vote.
 	median, latest := t.store.WriteLatency()
 	needed := max(t.timeout<<min(failures, 8), electionWrites*max(2*median, latest))
 	return max(t.timeout, min(needed, maxElectionTimeout))
 }
 
-// beginPreVote restores the configured timeout at the first request of a round.
+// beginPreVote restores the configured election timeout at the first request of a round of pre-votes.
 func (t *Transport) beginPreVote(req *raft.RequestPreVoteRequest) {
 	t.timer.mu.Lock()
 	defer t.timer.mu.Unlock()
@@ -66,8 +67,9 @@ func (t *Transport) beginPreVote(req *raft.RequestPreVoteRequest) {
 	}
 }
 
-// countPreVote sets the election's timeout before Raft learns of a quorum, because Raft starts the timer before it
-// stores its own term and vote. A quorum that Raft does not learn of leads to campaignUntrusted.
+// countPreVote counts a granted pre-vote. At a quorum of ordinary pre-votes (see isOrdinary), it sets the election's
+// timeout. That must happen before Raft learns of the quorum, because Raft starts the timer before it stores its own
+// term and vote. At a quorum that includes other pre-votes, which Raft does not count, it starts campaignUntrusted.
 func (t *Transport) countPreVote(req *raft.RequestPreVoteRequest, ordinary bool) {
 	t.timer.mu.Lock()
 	defer t.timer.mu.Unlock()
@@ -85,8 +87,8 @@ func (t *Transport) countPreVote(req *raft.RequestPreVoteRequest, ordinary bool)
 	}
 }
 
-// beginElection sets the timeout by the write that this node has just made. An election that TimeoutNow started
-// also has no pre-vote to set it.
+// beginElection sets the election's timeout again, now that this node knows how long it took to store its term and
+// vote. For an election that TimeoutNow started, which has no pre-vote, this is the first time that it is set.
 func (t *Transport) beginElection(req *raft.RequestVoteRequest) {
 	t.timer.mu.Lock()
 	defer t.timer.mu.Unlock()
@@ -110,18 +112,18 @@ func (t *Transport) awaitsResult(next *raft.RequestPreVoteRequest) bool {
 	if r == nil || term <= max(next.LastLogTerm, t.ledIn.Load()) {
 		return false // that election had a winner
 	}
-	// Raft counts a vote that it grants as contact.
+	// LastContact is when this node voted, because Raft counts a vote that it grants as contact.
 	return time.Since(r.LastContact()) < t.electionTimeout(term, next.LastLogTerm)
 }
 
-// noteLeader records that a term has a leader. The log shows that only once it has an entry of that leader.
+// noteLeader records that a term has a leader. The log alone would show that only once it has an entry of that leader.
 func (t *Transport) noteLeader(term uint64) {
 	if term > t.ledIn.Load() {
 		t.ledIn.Store(term)
 	}
 }
 
-// checkLeader makes a follower check its last contact now.
+// checkLeader makes Raft check now whether the leader has been silent for long enough to start an election.
 func (t *Transport) checkLeader() {
 	t.timer.mu.Lock()
 	defer t.timer.mu.Unlock()

@@ -46,14 +46,14 @@ type Transport struct {
 	received      chan raft.RPC
 	heartbeats    chan raft.RPC            // copies of acknowledged heartbeats
 	heardAt       task.Value[time.Time]    // when the last acknowledged heartbeat arrived
-	ledIn         atomic.Uint64            // see noteLeader
-	abstainUntil  task.Value[time.Time]    // see StepDown
-	evidence      atomic.Pointer[evidence] // see Suspect
+	ledIn         atomic.Uint64            // the latest term that is known to have had a leader
+	abstainUntil  task.Value[time.Time]    // after a step-down, the time until which this node does not campaign
+	evidence      atomic.Pointer[evidence] // the latest finding that a leader is gone; see Suspect
 	followers     sync.Map                 // maps raft.ServerID to *follower
 	id            raft.ServerID
 	layer         raft.StreamLayer
-	maxBytes      int                         // see LimitAppends
-	writing       atomic.Pointer[[]*raft.Log] // see newest
+	maxBytes      int                         // the limit of bytes in flight to each follower
+	writing       atomic.Pointer[[]*raft.Log] // the entries of this node's latest write as a leader
 	window        task.Value[Window]
 	timer         electionTimer
 	branch        branch
@@ -182,8 +182,9 @@ func (t *Transport) pass(rpc raft.RPC) {
 	}
 }
 
-// passIf hands a request to Raft at a moment when Raft is idle and ok holds, and waits until the request is handled. A
-// queued request could follow another candidate's request, and depose that candidate.
+// passIf hands a request to Raft at a moment when Raft is idle and ok returns true, and waits until the request is
+// handled. It returns false if ok fails, or the transport is closed, before that moment. The request is not queued,
+// because it could then follow another candidate's request, and depose that candidate.
 func (t *Transport) passIf(req any, ok func() bool) bool {
 	responses := make(chan raft.RPCResponse, 1)
 	for ok() {

@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// MaxWindow is the most entries in flight.
+	// MaxWindow is the most log entries that a leader may have in flight at once.
 	MaxWindow = 32
-	// minGap is the shortest time between entries in flight. Each entry costs every node an fsync and CPU time, and a
-	// shorter round trip is not worth that.
+	// minGap is the shortest time between the starts of two entries that are in flight together. Each entry costs every
+	// node an fsync and CPU time, so overlapping entries is not worthwhile on a shorter round trip.
 	minGap = time.Millisecond
 )
 
@@ -34,7 +34,8 @@ func windowFor(roundTrip, write time.Duration) Window {
 	return Window{Entries: 1 + int(roundTrip/gap), Gap: gap}
 }
 
-// Window returns the window that suits the fastest quorum. It is one entry unless the round trip exceeds a write.
+// Window returns the window that suits the fastest quorum. It is one entry unless the round trip takes longer than a
+// write to disk.
 func (t *Transport) Window() Window { return t.window.Load() }
 
 // updateWindow recomputes Window.

@@ -12,8 +12,9 @@ import (
 	"github.com/highwater/highwater/internal/plant"
 )
 
-// build compiles the worker into dir, with the bugs that -without can select if it is set. If the seeded runtime does
-// not fit the toolchain, -replay and -twice fail. Any other search gets the ordinary runtime, and unseeded says why.
+// build compiles the worker into dir. If -without is set, the worker includes the planted bugs that the flag can
+// select. If the edits in seededRuntime do not fit the toolchain, build fails for -replay and -twice. Any other search
+// gets Go's ordinary runtime, and unseeded says why.
 func build(ctx context.Context, dir string, o options) (program string, unseeded, err error) {
 	program = filepath.Join(dir, "cluster.test")
 	compile := func(overlay plant.Overlay) error {
@@ -30,7 +31,8 @@ func build(ctx context.Context, dir string, o options) (program string, unseeded
 	}
 	overlay, unseeded := seededOverlay(ctx)
 	if unseeded == nil {
-		// The edits may not compile, and Go refuses to overlay a toolchain that it has downloaded to the module cache.
+		// Compiling can fail too: the edits may not fit, and Go refuses to overlay a toolchain that it has downloaded
+		// to the module cache.
 		unseeded = compile(overlay)
 	}
 	if unseeded == nil {

@@ -8,10 +8,12 @@ import (
 	"slices"
 )
 
-// excuseCounts says how many runs used each of the checker's excuses, which README.md lists.
+// excuseCounts says how many runs used each excuse: a case in which the checker tolerates what would otherwise be a
+// violation. README.md lists the excuses.
 type excuseCounts map[string]int
 
-// A worker also prints the excuses that it did not use, so that those which no run needs are noticed.
+// excuseLine matches a worker's line about one excuse. A worker also prints the excuses that it did not use, so that an
+// excuse that no run needs is noticed.
 var excuseLine = regexp.MustCompile(`(?m)^excuse (\S+) (true|false)$`)
 
 // add counts the excuses in one worker's output.

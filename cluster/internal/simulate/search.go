@@ -58,8 +58,8 @@ func (s *search) run(ctx context.Context) error {
 	return err
 }
 
-// scratchRoot returns a directory in memory, where fsync costs nothing, or "" for the default. A node needs free
-// space to be ready, and a container's /dev/shm has little.
+// scratchRoot returns /dev/shm, where fsync costs nothing, or "" for the default directory if /dev/shm has little free
+// space, as in a container. A node needs free space to be ready.
 func scratchRoot() string {
 	if free, err := platform.FreeBytes("/dev/shm"); err == nil && free > 256<<20 {
 		return "/dev/shm"

@@ -52,7 +52,8 @@ func (s *search) makeRun(seed uint64, dir string) (*result, error) {
 	cmd.Env = append(cmd.Environ(), workerEnv...)
 	cmd.Env = append(cmd.Env, fmt.Sprint(seedVariable, "=", seed), "HIGHWATER_FAULT="+s.with,
 		plant.Variable+"="+s.without)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}                    // Ctrl-C must not look like a violation
+	// The worker gets its own process group, so that Ctrl-C does not kill it and look like a violation.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints all stacks
 	cmd.WaitDelay = stackTime
 	var output bytes.Buffer
@@ -66,7 +67,7 @@ func (s *search) makeRun(seed uint64, dir string) (*result, error) {
 	}
 	r.output = output.Bytes()
 	if line, _, _ := strings.Cut(string(r.output), "\n"); strings.HasPrefix(line, "-with: ") {
-		return nil, errors.New(line) // only the worker knows the faults
+		return nil, errors.New(line) // the worker validates -with, because only it knows the names of the faults
 	}
 	r.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	violations, _ := os.ReadFile(filepath.Join(r.dir, "violations.txt"))

@@ -22,7 +22,8 @@ type stableDB struct{ *bbolt.DB }
 
 type keyValue struct{ key, value []byte }
 
-// synced completes the opening of a Bolt file. Bolt does not sync the directory entry of a new file.
+// synced syncs the directory of a Bolt file that was just opened, unless err is set, and returns any error. Bolt does
+// not sync the directory entry of a new file.
 func synced(path string, file io.Closer, err error) error {
 	if err == nil {
 		if err = durable.SyncDir(filepath.Dir(path)); err != nil {
@@ -89,7 +90,7 @@ func checkBoltMeta(path string) error {
 	}
 	info, err := f.Stat()
 	if err != nil || info.Size() == 0 {
-		return err // Bolt initializes an empty file
+		return err // an empty file is valid, because Bolt initializes it
 	}
 	if err := durable.CheckBoltMeta(f); err != nil {
 		return err

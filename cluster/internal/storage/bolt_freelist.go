@@ -20,18 +20,18 @@ type boltPage struct {
 	Overflow    uint32
 }
 
-// The other constants of bbolt's file format.
+// Constants of bbolt's file format.
 const (
 	boltHeaderBytes, boltElementBytes  = 16, 16
 	boltBranch, boltLeaf, boltFreelist = 0x01, 0x02, 0x10 // types of page
 	boltBucketFlag                     = 0x01             // a flag of a leaf's element
 )
 
-// boltFile finds pages that a Bolt file uses twice.
+// boltFile reads a Bolt file and claims each page that it finds in use, in order to detect a page that is used twice.
 type boltFile struct {
 	io.ReaderAt
 	pageSize uint64
-	claimed  []bool // by page ID
+	claimed  []bool // whether each page was found in use, by page ID
 }
 
 // checkFreelist rejects a Bolt file whose freelist has a page that is in use, repeated or missing. The list has no
@@ -78,7 +78,7 @@ func (f *boltFile) claim(id uint64) error {
 	return nil
 }
 
-// claimPage claims a page with its overflow, and returns its header and the offset of its contents.
+// claimPage records a page and its overflow pages as used, and returns its header and the offset of its contents.
 func (f *boltFile) claimPage(id uint64) (page boltPage, at uint64, err error) {
 	if err = f.claim(id); err == nil {
 		err = f.read(id*f.pageSize, &page)
@@ -92,7 +92,7 @@ func (f *boltFile) claimPage(id uint64) (page boltPage, at uint64, err error) {
 	return page, id*f.pageSize + boltHeaderBytes, err
 }
 
-// claimTree claims a page and everything below it.
+// claimTree records a page and all pages below it as used.
 func (f *boltFile) claimTree(id uint64) error {
 	page, at, err := f.claimPage(id)
 	if err != nil {
@@ -132,11 +132,11 @@ func (f *boltFile) children(page boltPage, at uint64) (ids []uint64, err error) 
 	return ids, err
 }
 
-// claimFreelist claims the freelist and the pages that it lists.
+// claimFreelist records the freelist's own pages and the pages that it lists as used.
 func (f *boltFile) claimFreelist(id uint64) error {
 	page, at, err := f.claimPage(id)
 	count := uint64(page.Count)
-	if err == nil && count == math.MaxUint16 { // the real count comes first
+	if err == nil && count == math.MaxUint16 { // if the count does not fit the header, it precedes the list
 		err = f.read(at, &count)
 		at += 8
 	}

@@ -48,7 +48,8 @@ func checkFiles(dir string) error {
 	for _, name := range []string{stableFile, boltLogFile, logEndFile, walDir, snapshotDir} {
 		// Unlike filepath.WalkDir, this follows a root that is a symbolic link.
 		err := fs.WalkDir(os.DirFS(dir), name, func(path string, _ fs.DirEntry, err error) error {
-			if filepath.Base(path) == "lost+found" { // the directory is a volume of its own
+			// lost+found exists if the log or the snapshots have a volume of their own. The node never uses it.
+			if filepath.Base(path) == "lost+found" {
 				return fs.SkipDir
 			}
 			if err = cmp.Or(durable.CheckWritable(filepath.Join(dir, path)), err); errors.Is(err, fs.ErrNotExist) {

@@ -38,7 +38,7 @@ func entryChecksum(entry *raft.Log) []byte {
 func (l checksumLog) StoreLogs(entries []*raft.Log) error {
 	checksummed := make([]*raft.Log, len(entries))
 	for i, entry := range entries {
-		with := *entry // Raft still uses the original
+		with := *entry // a copy, because Raft still uses the original
 		with.Extensions = entryChecksum(entry)
 		checksummed[i] = &with
 	}
@@ -60,7 +60,7 @@ func valueChecksum(key, value []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value)
 }
 
-// encodeNumber returns Raft's eight bytes followed by their checksum.
+// encodeNumber returns n in eight bytes, as Raft stores it, followed by a checksum of the key and those bytes.
 func encodeNumber(key []byte, n uint64) []byte {
 	value := binary.BigEndian.AppendUint64(nil, n)
 	return binary.BigEndian.AppendUint32(value, valueChecksum(key, value))

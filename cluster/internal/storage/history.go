@@ -21,8 +21,9 @@ const keptSkips = 32
 
 // history is what the node knows about its branch of the log, even after compaction. Reading it needs no disk.
 //
-// A node stores a skip before it acknowledges a request of the new branch. So TrimHistory is safe: the node has
-// acknowledged nothing of that branch, and another branch may need it for a quorum.
+// A node stores a skip of terms before it acknowledges any request from the branch that follows the skip. If the
+// snapshot that came with the skip is not installed, TrimHistory can safely forget the skip: the node has acknowledged
+// nothing of that branch, and another branch may need the node for a quorum.
 type history struct {
 	changing  task.Lock
 	skips     member.History // the entries around each skip of terms, as stored
@@ -31,10 +32,11 @@ type history struct {
 	last      atomic.Pointer[member.Entry]
 }
 
-// History returns the node's branch of the log, as of the last Commit. The caller must not change it.
+// History returns the entries that identify the node's branch of the log, as of the last Commit. The caller must not
+// change the result.
 func (s *Store) History() member.History { return *s.history.known.Load() }
 
-// LastEntry returns the end of the log, or a committed entry beyond it.
+// LastEntry returns the last entry of the log or, if that is later, the last entry in History.
 func (s *Store) LastEntry() member.Entry {
 	return slices.MaxFunc(append(member.History{*s.history.last.Load()}, s.History()...), member.Entry.Compare)
 }
@@ -54,7 +56,8 @@ func (s *Store) openHistory() error {
 // in the middle of its installation.
 func (s *Store) TrimHistory() error {
 	var committed uint64
-	for _, e := range s.History() { // the commit index can be behind the skips in the log
+	// Find the last entry of the history that the log has, because the recorded commit index can be lower.
+	for _, e := range s.History() {
 		if s.entry(e.Index) == e {
 			committed = max(committed, e.Index)
 		}
@@ -71,7 +74,8 @@ func (s *Store) TrimHistory() error {
 	return nil
 }
 
-// SnapshotLoaded must follow the state machine's read of the newest snapshot, before Raft empties the log or responds.
+// SnapshotLoaded records that the newest snapshot is installed, so that the next start keeps it. It must be called
+// after the state machine has read the snapshot, and before Raft empties the log or responds.
 func (s *Store) SnapshotLoaded() (err error) {
 	for _, mark := range s.Snapshots.marks() {
 		err = s.gate.do(mark, func() error {
@@ -98,8 +102,8 @@ func (s *Store) entry(index uint64) member.Entry {
 	return member.Entry{Index: index, Term: e.Term}
 }
 
-// Commit extends History to a committed index of the log, and by committed entries that the log lacks. A skip of terms
-// is durable when it returns.
+// Commit adds to History the log's entries up to index, which must be committed, and others, which are committed
+// entries that the log lacks. Any skip of terms among them is stored durably before Commit returns.
 func (s *Store) Commit(index uint64, others ...member.Entry) error {
 	h := &s.history
 	h.changing.Lock()

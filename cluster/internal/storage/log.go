@@ -54,7 +54,7 @@ func (s *Store) openLog(kind Kind, segmentBytes int) (*logStore, error) {
 	return s.finishOpening(&logStore{LogStore: w, path: path, store: s}, proof)
 }
 
-// finishOpening checks the log's end, and records the log's main file as open.
+// finishOpening checks that the log has not lost its last entries, and records its files for CheckPresent.
 func (s *Store) finishOpening(log *logStore, file string) (*logStore, error) {
 	if err := s.checkEnd(log); err != nil {
 		return nil, err

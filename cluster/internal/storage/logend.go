@@ -35,11 +35,12 @@ type logEnd struct {
 	last, committed uint64
 }
 
-// SetCommitted makes the next write of the log raise the index up to which it is committed. It must not wait for
-// logEnd.mu: a stalled disk would then block Raft outside the write gate, where nothing detects the stall.
+// SetCommitted makes the next write of the log also record that the entries up to index are committed. It must not wait
+// for logEnd.mu: a stalled disk would then block Raft outside the write gate, where nothing detects the stall.
 func (s *Store) SetCommitted(index uint64) { s.end.pending.Store(index) }
 
-// SyncCommitted is SetCommitted and Commit, but stores the index durably. The log must already have that entry.
+// SyncCommitted durably records that the entries up to index are committed, and adds them to History. The log must
+// already have those entries.
 func (s *Store) SyncCommitted(index uint64) error {
 	e := &s.end
 	e.mu.Lock()
@@ -49,7 +50,7 @@ func (s *Store) SyncCommitted(index uint64) error {
 	return cmp.Or(err, e.Sync(), s.Commit(index))
 }
 
-// read returns the index in a record, or 0 if it is unknown.
+// read returns the index that the file has at the offset record, or 0 if that record is missing or corrupt.
 func (e *logEnd) read(record int64) (uint64, error) {
 	b := make([]byte, recordBytes)
 	if _, err := e.ReadAt(b, record); err == io.EOF {

@@ -76,8 +76,8 @@ func (w segmentWriter) Append(entries []types.LogEntry) error {
 	return w.store.Stable.SetUint64(usedSegmentsKey, w.id+1)
 }
 
-// segmentList passes raft-wal's background updates of its segment list through the write gate, and notes the short
-// segments.
+// segmentList passes raft-wal's background updates of its segment list through the write gate, and records which
+// segments are mostly empty, for ShortSegments.
 type segmentList struct {
 	types.MetaStore
 	store *Store

@@ -62,7 +62,8 @@ func (s *Store) openSnapshots() error {
 		return err
 	}
 	s.Snapshots = &Snapshots{FileSnapshotStore: files, store: s, dir: path, Exclusive: make(task.Lock, 1), refused: task.NewSignal()}
-	// An older version ignores the mark. If it has used that snapshot since, the log has changed.
+	// Discard each snapshot that is marked as received but not installed, unless the log's last index has changed
+	// since. An older version ignores the mark, and a changed log shows that such a version has used the snapshot.
 	for _, mark := range s.Snapshots.marks() {
 		if filepath.Base(mark) == fmt.Sprint(receivedMark, s.end.last) {
 			s.logger.Warn("discarding a received snapshot that was not installed", "snapshot", filepath.Dir(mark))
@@ -72,8 +73,9 @@ func (s *Store) openSnapshots() error {
 	return err
 }
 
-// receivedMark and the log's last index name an empty file in a received snapshot that the state machine has not read
-// yet. Nothing depends on such a snapshot and it may be unreadable, so the next start discards it.
+// receivedMark, followed by the log's last index, is the name of an empty file in a snapshot's directory. The file
+// marks a received snapshot that the state machine has not read yet. Nothing depends on such a snapshot and it may be
+// unreadable, so the next start discards it.
 const receivedMark = "received-after-"
 
 func (s *Snapshots) marks() []string {
@@ -128,7 +130,8 @@ func (s *Snapshots) Install(index, term uint64, install func() (failed bool)) (I
 	return *in, nil
 }
 
-// Refused has a value if Install has refused a snapshot, and none has been let through since.
+// Refused returns a channel that has a value if Install has refused a snapshot because the node was taking its own, and
+// Install has not accepted a snapshot since.
 func (s *Snapshots) Refused() <-chan struct{} { return s.refused }
 
 // discard deletes a finished snapshot. It renames the directory first, so that a crash leaves either the whole snapshot
@@ -175,7 +178,8 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64,
 	return &checksumSink{SnapshotSink: sink, dir: dir, store: s.store}, nil
 }
 
-// covers reports whether the node has everything in a snapshot, and whether its log reaches that index.
+// covers reports whether the node's own log or snapshots already have every entry of a received snapshot that ends at
+// index and term. reaches reports whether they extend to that index, even with other entries.
 func (s *Snapshots) covers(index, term uint64) (covered, reaches bool, err error) {
 	own, err := s.List()
 	if err != nil {
@@ -209,7 +213,8 @@ func (s *Snapshots) Newest() (*raft.SnapshotMeta, error) {
 	return all[0], nil
 }
 
-// Open implements raft.SnapshotStore. An unreadable snapshot is replaced, because a follower may need it.
+// Open implements raft.SnapshotStore. If the snapshot is unreadable, Open requests a new snapshot, because a follower
+// may need one.
 func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, r, err := s.FileSnapshotStore.Open(id)
 	if err != nil {

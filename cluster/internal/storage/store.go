@@ -188,8 +188,8 @@ func (s *Store) unreadable(path string, err error) error {
 // before Raft starts. f must not block.
 func (s *Store) OnCorrupt(f func()) { s.onCorrupt = f }
 
-// replaceCorrupt reports whether a new snapshot will replace unreadable data. A running node still has all of
-// it in memory.
+// replaceCorrupt requests a new snapshot to replace unreadable data, which a running node still has in memory. It
+// returns false if OnCorrupt has set no function to make the request.
 func (s *Store) replaceCorrupt(what string, err error) bool {
 	if s.onCorrupt == nil {
 		return false

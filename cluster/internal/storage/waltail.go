@@ -50,7 +50,7 @@ func repairTail(dir string, segmentBytes int, used uint64) error {
 	hadEntries := used == last.ID+1
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if errors.Is(err, os.ErrNotExist) && !hadEntries {
-		return nil // raft-wal creates it
+		return nil // raft-wal creates the missing, unused segment
 	}
 	if err != nil {
 		return err
@@ -117,8 +117,8 @@ const (
 type walTail struct {
 	entries uint64 // the number of entries up to the last commit frame
 	end     int64  // where the last commit ends; 0 if there is none
-	sealed  bool   // the last commit covers an index
-	index   int64  // where that index's offsets begin
+	sealed  bool   // the last commit includes the segment's index frame, which seals the segment
+	index   int64  // where the entry offsets in that index frame begin
 }
 
 // walCommit is a commit frame.
@@ -231,7 +231,8 @@ func wasComplete(b []byte, from int64) bool {
 	return true
 }
 
-// agrees checks the scan against raft-wal's own. If they differ, nothing may be changed.
+// agrees returns an error unless t matches raft-wal's own scan of the segment. After an error, the segment must not be
+// changed.
 func (t walTail) agrees(dir string, info types.SegmentInfo) error {
 	w, err := segment.NewFiler(dir, walfs.New()).RecoverTail(info)
 	if err != nil {
