@@ -82,8 +82,8 @@ func (s *State) execute(c Command) Result {
 		return Result{Err: full}
 	}
 	r := s.run(c, t.level)
-	// If the owner has no room for another key, only the result of a removal is stored. A failure, or a batch of
-	// renewals and releases, can run again.
+	// If the caller has no room for another idempotency key, only the result of a command that removed something is
+	// stored. A command that failed, or a batch of renewals and releases, can safely run again.
 	if !isFinal(r) || full != nil && (r.Err != nil || r.Batch != nil) {
 		return r
 	}
@@ -100,7 +100,7 @@ func (s *State) execute(c Command) Result {
 	return r
 }
 
-// run applies a command, if the feature level has it.
+// run applies a command, or refuses it if the cluster's feature level is below level.
 func (s *State) run(c Command, level int) Result {
 	if err := RequireLevel(s.level, level); err != nil {
 		return Result{Err: err}

@@ -27,7 +27,7 @@ func appendText[T ~string | ~[]byte](dst []byte, s T) []byte {
 type reader struct {
 	b    []byte
 	off  int
-	text string // a copy of b from the first string on, which all strings share
+	text string // a copy of b from the first string on, of which all decoded strings are parts
 	err  error
 }
 
@@ -77,7 +77,7 @@ func (r *reader) uvarint() uint64 {
 		return uint64(r.b[r.off-1])
 	}
 	v, n := binary.Uvarint(r.b[r.off:])
-	// If the last byte is zero, the number has a shorter encoding.
+	// Reject a number whose last byte is zero, because it has a shorter encoding.
 	if n <= 0 || n > 1 && r.b[r.off+n-1] == 0 {
 		r.fail("not a number, or not in its shortest form")
 		return 0

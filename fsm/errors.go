@@ -14,7 +14,7 @@ func refuse(code lease.Code, format string, args ...any) *lease.Error {
 	return &lease.Error{Code: code, Detail: fmt.Sprintf(format, args...)}
 }
 
-// refusal converts the error of one of package lease's checks.
+// refusal converts a validation error from package lease to a *lease.Error.
 func refusal(err error) *lease.Error {
 	if e, ok := errors.AsType[*lease.Error](err); ok {
 		return e

@@ -6,11 +6,11 @@ import "fmt"
 const (
 	entryVersion = 2 // for version 1, see format_v1.go
 
-	entryCommands = 1 // term, now, wall, count, then each command with its length
-	entryLead     = 2 // wall
+	entryCommands = 1 // followed by term, authority time, wall clock, count, and each command with its length
+	entryLead     = 2 // followed by the leader's wall clock
 )
 
-// entry is a decoded log entry. A lead entry has neither term, time nor commands.
+// entry is a decoded log entry. An entry from LeadEntry has no term, authority time or commands.
 type entry struct {
 	kind     byte
 	v1       bool // the entry has version 1

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// shortTTL is the TTL, in ms, up to which a backup's lease counts as being renewed, even if it had not been renewed
-// yet.
+// shortTTL is the longest TTL, in ms, for which a rebuild assumes that a backup's lease was being renewed, even if the
+// backup shows no renewal yet.
 const shortTTL = 60_000
 
 // KeptLeases calls each with further chunks to stage, with which a restore into an empty state keeps the leases of a
@@ -37,7 +37,7 @@ func KeptLeases(in io.Reader, takenAt, now time.Time, each func(chunk []byte) er
 			if h := backup.decodeLease(body); body.err == nil && backup.keep(&h, takenAt, now) {
 				err = chunks.add(recordKept, writer(nil).keptLease(&h))
 			}
-		default: // the leases come before all other records
+		default: // this kind follows the leases in a snapshot, so all leases have been read
 			return chunks.flush()
 		}
 		if invalid := body.finish(); invalid != nil {
@@ -49,7 +49,8 @@ func KeptLeases(in io.Reader, takenAt, now time.Time, each func(chunk []byte) er
 	}
 }
 
-// keep prepares a lease of the backup for [writer.keptLease]. It reports false if the lease and its lock delay are over.
+// keep sets the deadline that a backup's lease gets in a rebuild, for [writer.keptLease]. It reports false if the lease
+// and its lock delay are over.
 func (s *loader) keep(h *liveLease, takenAt, now time.Time) bool {
 	left := s.remaining(h).Milliseconds()
 	renewed := h.wasRenewed(takenAt.UnixMilli() + left)

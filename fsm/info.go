@@ -10,8 +10,9 @@ type Info struct {
 	FloorSet   bool
 	Floor      lease.Token
 	LastToken  lease.Token
-	GrantsFrom int64 // authority time, ms, from which acquire and next are served
-	// Deadline is the authority time, in ms, at which the next record expires or grants start. It is valid if Live.
+	GrantsFrom int64 // the authority time, in ms, from which tokens and sequence values are issued
+	// Deadline is the authority time, in ms, at which the next record expires or grants start. Live reports whether
+	// there is such a time.
 	Deadline  int64
 	Live      bool
 	Leases    int // resources that are held
@@ -80,7 +81,8 @@ func (s *State) Info() Info {
 	}
 	if i.Budget != 0 && i.Size > i.Capacity/2 {
 		if expires, ok := s.keys.lastExpiry(); ok {
-			at(expires + 1) // without this deadline, an idle cluster would stay full
+			// Advance time when the idempotency keys expire, or an idle cluster would stay full.
+			at(expires + 1)
 		}
 	}
 	if s.now < s.grantsFrom {

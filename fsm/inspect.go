@@ -72,7 +72,7 @@ func (i inspector) Contended(limit int, visible func(string) bool) (top []inspec
 			return true
 		}
 		c := inspect.Contended{Waiters: waiters}
-		c.Resource, c.Pool = strings.CutSuffix(resource, "/") // see poolQueue
+		c.Resource, c.Pool = strings.CutSuffix(resource, "/") // the name of a pool's queue ends with a slash
 		if token, ok := s.leases.tokenOf(resource); ok {
 			c.Holder = s.leaseOf(resource, token).Holder
 		}
@@ -166,7 +166,7 @@ func (i inspector) History(resource string, limit int) (grants []lease.TokenInfo
 func (i inspector) MinHold(token lease.Token) (left time.Duration) {
 	i.read(func(s *State) {
 		if m, ok := s.minHolds.Get(token); ok {
-			left = millis(max(m.until-s.now, 1)) // a hold lasts through its last millisecond
+			left = millis(max(m.until-s.now, 1)) // a minimum hold lasts through its last millisecond
 		}
 	})
 	return left

@@ -22,7 +22,8 @@ func walkTokens(s *State, from lease.Token, visit func(lease.Token, *liveLease) 
 	}
 }
 
-// workResources counts a lease's resources, except for records such as the record of a named run.
+// workResources counts those of a lease's resources that protect work. It omits the leases that only store a fact, such
+// as the record of a named run.
 func (h *liveLease) workResources() (n int) {
 	for _, name := range h.resources {
 		if _, isRecord := once.Describe(name, []byte(h.metadata)); !isRecord {
@@ -32,8 +33,9 @@ func (h *liveLease) workResources() (n int) {
 	return n
 }
 
-// HeldForWork counts the held resources, except for records such as those of named runs. It also returns the time until
-// their leases and lock delays are over, if none is renewed or released. Log entries are applied during the call.
+// HeldForWork counts the held resources, except for leases that only store a fact, such as the records of named runs.
+// It also returns the time until the counted leases and their lock delays are over, if none is renewed or released. Log
+// entries may be applied during the call.
 func (m *Machine) HeldForWork() (resources int, longest time.Duration) {
 	scan(inspector{m}, 0, walkTokens, func(s *State, _ lease.Token, h *liveLease) bool {
 		if n := h.workResources(); n > 0 {
@@ -44,15 +46,16 @@ func (m *Machine) HeldForWork() (resources int, longest time.Duration) {
 	return resources, longest
 }
 
-// restoredWork caches the tokens of the restored leases that are not records. Only the next restore can add to them, so
-// the console's polls need not parse the metadata of every lease again.
+// restoredWork caches the tokens of the restored leases that protect work, as opposed to storing a fact such as the
+// record of a run. Only the next restore can add to them, so the console's polls need not parse the metadata of every
+// lease again.
 type restoredWork struct {
 	mu         sync.Mutex
 	generation lease.Generation // the generation of the state that was scanned
 	tokens     []lease.Token
 }
 
-// countRestoredWork counts the restored leases that are not records.
+// countRestoredWork counts the restored leases, except for those that only store a fact, such as the record of a run.
 func (i inspector) countRestoredWork() int {
 	cache := &i.m.restoredWork
 	cache.mu.Lock()

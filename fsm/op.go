@@ -46,7 +46,7 @@ const (
 )
 
 const (
-	addsNothing effect = iota // only renews or removes state, so it is admitted at every limit
+	addsNothing effect = iota // only renews or removes state, so no limit or quota refuses it
 	addsState
 	issues // also issues tokens or sequence values, so it waits until grants have started
 )
@@ -73,7 +73,7 @@ func define(kind byte, level int, o origin, e effect, r retry, decode func(reade
 type Traits struct {
 	operation
 	key    lease.Key
-	caller lease.Caller // scopes the key, and has the quota
+	caller lease.Caller // the API key that owns the idempotency key, and its quota
 	pauses bool
 }
 
@@ -82,7 +82,7 @@ func (o operation) keyed(key lease.Key, caller lease.Caller) Traits {
 }
 func (o operation) unkeyed() Traits { return Traits{operation: o} }
 
-// pausing is unkeyed for a command that can pause grants.
+// pausing returns the traits of a command that has no idempotency key, and can suspend grants for a while.
 func (o operation) pausing() Traits { return Traits{operation: o, pauses: true} }
 
 // TraitsOf returns the traits of a command.

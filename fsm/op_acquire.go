@@ -63,7 +63,8 @@ func (c Acquire) encode(w writer, level int) writer {
 		w = w.int(int64(c.Limit)).int(int64(c.MinHold))
 	}
 	return w.int(c.TTL).int(c.Wait).int(c.LockDelay).raw(c.Request[:]).optionalSessionID(c.Session).
-		bytes(c.Metadata, lease.MaxMetadata). // before the strings, whose shared copy would keep the metadata in memory
+		// Metadata must precede the strings. They share one decoded copy, which would otherwise keep it in memory.
+		bytes(c.Metadata, lease.MaxMetadata).
 		resources(c.Resources).string(c.Holder, lease.MaxHolder).string(c.Node, maxNode).
 		key(c.Key).caller(c.Caller, level)
 }
@@ -113,7 +114,8 @@ func (c Acquire) apply(s *State) Result {
 	if err := cmp.Or(s.checkLeaseQuota(&requested, c.Caller.Quota.Leases), s.checkMemory(requested.owner)); err != nil {
 		return Result{Err: err}
 	}
-	// A node's retry names the pool, not the slot. Without an idempotency key, only its request ID can find the lease.
+	// Index a pool's lease by request ID if it has no idempotency key. A node's retry names the pool, not the slot, so
+	// nothing else could find the lease.
 	h := liveLease{acquisition: requested, queued: c.Limit != 0 && c.Key.Text == "" && c.Request != (lease.RequestID{})}
 	if err := s.grant(&h, c.MinHold); err != nil {
 		return Result{Err: err}
@@ -145,14 +147,15 @@ func (c Acquire) resume(s *State, at requestRef) Result {
 	if h.request != c.Request {
 		s.reassign(&h, c.Request, c.Node)
 	}
-	// A node's retry is a replay too: the attempt that it repeats may have taken over an older lease.
+	// Mark the result as replayed even for a node's own retry: the attempt that it repeats may have taken over an older
+	// lease.
 	return s.grantResult(&h, true)
 }
 
 // takeOver gives a waiter's position to a retry with the same idempotency key. The earlier attempt is settled with
 // lease.ReasonWaitAgain.
 func (c *Acquire) takeOver(s *State, w *waiter) Result {
-	if c.Request == w.request { // a node's retry
+	if c.Request == w.request { // the receiving node has repeated its own attempt
 		return s.resultOf(requestRef{arrival: w.arrival})
 	}
 	again := s.stillQueuedError(w)
@@ -164,7 +167,7 @@ func (c *Acquire) takeOver(s *State, w *waiter) Result {
 	next.request, next.node, next.deadline = c.Request, c.Node, s.now+c.Wait
 	s.addWaiter(&next)
 	if c.Wait == 0 {
-		return s.expireWait(&next) // the retry has never waited, so this is its result and needs no settling
+		return s.expireWait(&next) // the retry's node is not waiting, so return the result directly
 	}
 	return s.resultOf(requestRef{arrival: next.arrival})
 }
@@ -197,7 +200,8 @@ func (c Acquire) applyInBatch(s *State, caller lease.Caller) Result {
 	return c.apply(s)
 }
 
-// check validates the command again, because every replica must agree on what is stored.
+// check validates the command, although the receiving node has done so, because every replica must agree on what is
+// stored.
 func (c Acquire) check(s *State) *lease.Error {
 	if len(c.Resources) == 0 {
 		return lease.BadRequest("resources", storedtext.ResourceCount, lease.MaxResources)

@@ -42,7 +42,8 @@ func (q Events) answer(s *State) (a Answer) {
 		e := unpackEvent(record)
 		a.Next = s.withGeneration(e.id)
 		if q.wants(&e) {
-			e = unpackEvent(packed.Record(strings.Clone(string(record)))) // or a slow subscriber keeps the chunk
+			// Unpack a copy of the record. Otherwise a slow subscriber would keep the record's whole chunk in memory.
+			e = unpackEvent(packed.Record(strings.Clone(string(record))))
 			a.Events = append(a.Events, lease.Event{
 				ID: a.Next, Type: e.kind, Resource: e.resource, Token: e.token, Holder: e.holder, At: wallTime(e.at),
 				Reason: e.reason, SupersededBy: e.superseded,
@@ -51,12 +52,12 @@ func (q Events) answer(s *State) (a Answer) {
 	}
 	a.Next = s.position()
 	if compareEventIDs(q.After, a.Next) > 0 {
-		a.Next = q.After // this node has not applied that entry yet
+		a.Next = q.After // the position is ahead of this node's state, so keep it
 	}
 	return a
 }
 
-// oldestEvent returns the ID of the first stored event, or the position if there is none.
+// oldestEvent returns the ID of the first stored event, or the position after the last event if none is stored.
 func (s *State) oldestEvent() lease.EventID {
 	for record := range s.events.records.All() {
 		return s.withGeneration(unpackEventID(record))

@@ -29,7 +29,8 @@ func (c AdvanceFloor) apply(s *State) Result {
 		return Result{Err: s.checkGranting()}
 	}
 	s.continueAbove(max(c.Floor, s.counter), c.Delay)
-	for name, q := range s.sequences.Copy().Scan { // a deleted sequence resumes above the floor anyway
+	// Deleted sequences need no change, because they resume above the floor anyway.
+	for name, q := range s.sequences.Copy().Scan {
 		if !q.explicitStart && q.last < s.floor {
 			q.last = s.floor
 			s.sequences.Set(name, q)
@@ -40,7 +41,7 @@ func (c AdvanceFloor) apply(s *State) Result {
 }
 
 // MarkUnprotected records why AdvanceFloor was due but could not be proposed; see Info.Unprotected. AdvanceFloor,
-// RaiseFloor and Restore remove the mark.
+// RaiseFloor and Restore clear the reason.
 type MarkUnprotected struct{ Reason string }
 
 var opMarkUnprotected = define(21, LevelRollback, leaderOnly, addsNothing, repeatable, func(r reader) (Command, error) {

@@ -26,7 +26,7 @@ func (c Next) encode(w writer, level int) writer {
 }
 
 func (c Next) apply(s *State) Result {
-	// Clamped, so that a count beyond an int's range stays out of range.
+	// Clamp the count before converting it, so that a count too large for an int is still refused.
 	count := int(max(0, min(c.Count, lease.MaxCount+1)))
 	if err := (lease.NextRequest{Name: c.Sequence, Count: count, Key: c.Key}).Check(); err != nil {
 		return Result{Err: refusal(err)}

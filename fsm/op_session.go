@@ -36,7 +36,7 @@ func (c CreateSession) apply(s *State) Result {
 	if c.ID == (lease.SessionID{}) {
 		return Result{Err: lease.BadRequest("session", "must be an id")}
 	}
-	if sess, ok := s.sessions.Get(c.ID.String()); ok { // a node's retry
+	if sess, ok := s.sessions.Get(c.ID.String()); ok { // the receiving node has repeated its own attempt
 		if sess.owner != c.Caller.Name {
 			return Result{Err: foreignSession()}
 		}

@@ -12,10 +12,12 @@ import (
 // is resultCompactBatch followed by one varint per operation. A varint's low bits are a kind, and the rest is a number.
 // Names are omitted, because a retry repeats them.
 const (
-	compactDone  = 0 // the number is zero
-	compactLease = 1 // token minus the previous token
+	compactDone  = 0 // a success without a value; the number is zero
+	compactLease = 1 // a lease; the number is its token minus the previous token
 	compactRange = 2 // first value minus the previous range's last; then last minus first
-	compactOther = 3 // bytes that AppendResult's encoding shares with the previous such result; then the rest
+	// Any other result, as AppendResult encodes it. The number is how many leading bytes it shares with the previous
+	// such result, and the other bytes follow.
+	compactOther = 3
 
 	compactBits = 2
 )
@@ -28,7 +30,8 @@ func storedResult(r Result, level int) string {
 	return string(AppendResult(make([]byte, 0, 128), brief(r)))
 }
 
-// brief reduces leases and sessions to their identities. A retry gets their state as of the retry.
+// brief returns r with each lease reduced to its resource and token, and each session to its ID. A retry gets the other
+// fields from the state at that time.
 func brief(r Result) Result {
 	r.Lease = lease.Lease{Resource: r.Lease.Resource, Token: r.Lease.Token}
 	r.Session = lease.Session{ID: r.Session.ID}

@@ -28,12 +28,13 @@ type State struct {
 	staged     *stagedRestore // nil unless a restore is in progress
 
 	// Indexes. They are derived from the tables above, and are not in snapshots.
-	requests        btree.Map[string, requestRef] // by request ID: waiters, and leases with queued set
-	queues          *btree.BTreeG[queueEntry]
-	queueLengths    btree.Map[string, int] // no entry for an empty queue
-	poolEntries     *btree.BTreeG[poolEntry]
-	freedSlots      *btree.BTreeG[slot]         // the resources in entry.freed that pools wait for
-	members         packed.Map                  // keys only: see memberKey
+	requests     btree.Map[string, requestRef] // by request ID: waiters, and leases with queued set
+	queues       *btree.BTreeG[queueEntry]
+	queueLengths btree.Map[string, int] // no entry for an empty queue
+	poolEntries  *btree.BTreeG[poolEntry]
+	freedSlots   *btree.BTreeG[slot] // the resources in entry.freed that pools wait for
+	// members has each session's leases and waiters, as keys without values; see memberKey.
+	members         packed.Map
 	minHoldOf       btree.Map[string, *minHold] // by resource
 	sessionExpiries *btree.BTreeG[expiry[string]]
 	delayExpiries   *btree.BTreeG[delayExpiry]

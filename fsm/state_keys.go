@@ -6,7 +6,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// setKey stores k and charges its owner.
+// setKey stores an idempotency key, and adds it to its owner's usage.
 func (s *State) setKey(k *keyRecord) {
 	s.keys.set(k)
 	s.usage.charge(k.owner, k.usage())
@@ -26,7 +26,7 @@ func isFinal(r Result) bool {
 	return true
 }
 
-// storeResult makes r the response of k, and starts its expiry.
+// storeResult stores r as the result for retries with the idempotency key k, and starts the key's retention period.
 func (s *State) storeResult(k *keyRecord, r Result) {
 	k.arrival, k.token, k.expires = 0, 0, s.now+keyRetention
 	k.result = storedResult(r, s.level)
@@ -44,7 +44,7 @@ func (s *State) refundKey(a *acquisition) (k keyRecord, ok bool) {
 	return k, ok
 }
 
-// grantKey moves the key of a waiter to its new lease.
+// grantKey makes a granted waiter's idempotency key refer to its new lease.
 func (s *State) grantKey(h *liveLease) {
 	if k, ok := s.refundKey(&h.acquisition); ok {
 		k.arrival, k.token = 0, h.token
@@ -60,7 +60,7 @@ func (s *State) settleKey(a *acquisition, r Result) {
 	}
 }
 
-// expireKey starts the expiry of an ended lease's key.
+// expireKey starts the retention period of an ended lease's idempotency key, after which the key is dropped.
 func (s *State) expireKey(a *acquisition) {
 	if k, ok := s.refundKey(a); ok {
 		k.expires = s.now + keyRetention
@@ -68,7 +68,7 @@ func (s *State) expireKey(a *acquisition) {
 	}
 }
 
-// forgetKey removes the key of a waiter, so that a retry runs again.
+// forgetKey removes the idempotency key of a waiter, so that a retry runs as a new request.
 func (s *State) forgetKey(a *acquisition) {
 	if k, ok := s.refundKey(a); ok {
 		s.keys.remove(&k)
@@ -106,8 +106,8 @@ func (s *State) refreshResult(r Result, ago time.Duration) Result {
 	return r
 }
 
-// remainingNow updates how long a resource is unavailable: until the lease with a token ends or, without a token, for
-// what is left of a delay. then is the value that was stored.
+// remainingNow returns how much longer a resource is unavailable, for a stored error that is replayed. With a token,
+// that is until the token's lease ends. Without a token, it is the stored time, then, less the error's age, ago.
 func (s *State) remainingNow(token lease.Token, then, ago time.Duration) time.Duration {
 	if h, ok := s.leases.get(token); ok {
 		return s.remaining(&h)

@@ -34,8 +34,8 @@ const (
 	maxRetention = 64 << 20
 )
 
-// retention is the size limit of the history, and of the events. They drop old records instead of refusing new
-// ones, because a release must always succeed.
+// retention returns how many bytes the history may take. The events may take as many again. Both drop old records
+// instead of refusing new ones, because a release must always succeed.
 func (s *State) retention() int64 {
 	if s.budget == 0 {
 		return math.MaxInt64
@@ -56,9 +56,9 @@ func (s *State) size() int64 {
 	return s.usage.total.Bytes + int64(s.delays.Len())*delayBytes + int64(s.tombstones.Len())*tombstoneBytes
 }
 
-// withinShare reports whether an owner may take more of a shared limit. An API key may hold nine times what is
-// still free. So it stops at 90% when alone, and a larger user is always refused before a smaller one. A
-// thousandth is guaranteed, because the total can exceed the limit, for example when the budget shrinks.
+// withinShare reports whether an owner may take more of a shared limit. An API key may hold nine times what is still
+// free. So it stops at 90% when alone, and a larger user is always refused before a smaller one. Each API key may
+// always have a thousandth of the limit, because the total can exceed the limit, for example when the budget shrinks.
 func withinShare[N int | int64](owner string, own, total, limit N) bool {
 	if owner == "" { // the cluster has no API keys
 		return total < limit

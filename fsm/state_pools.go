@@ -44,8 +44,8 @@ func (s *State) firstForSlot(at slot) (first uint64) {
 	return first
 }
 
-// nextInPool returns the next waiter of a pool to be granted, or zero, and its slot. It consumes the freed slots that
-// no waiter of the pool can have.
+// nextInPool returns the arrival number of the next waiter of a pool to be granted, or zero, and its slot. It removes
+// from s.freedSlots the slots that no waiter of the pool can have.
 //
 // Only the lowest remaining slot matters, because a waiter whose limit includes a higher slot includes the lowest too.
 func (s *State) nextInPool(pool string) (arrival uint64, lowest slot) {

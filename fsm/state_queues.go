@@ -91,7 +91,9 @@ func (s *State) dequeue(w *waiter, reason lease.Reason) {
 		switch {
 		case w.limit == 0:
 			s.markFreed(name)
-		case s.stalled: // unless grants are stalled, the waiter was not first in line for any vacant slot
+		// A pool's waiter can block a vacant slot only while a temporary limit delays grants. Otherwise it would have
+		// taken that slot.
+		case s.stalled:
 			s.markPoolFreed(name, int(w.limit))
 		}
 		s.emit(event{kind: lease.EventLeft, resource: name, holder: w.holder, reason: string(reason)})
@@ -152,7 +154,7 @@ func (s *State) markFreed(name string) {
 // grantWaiters grants freed resources to the waiters that are first in line for them, by arrival.
 func (s *State) grantWaiters() {
 	for len(s.entry.freed) > 0 {
-		heads := make([]uint64, 0, 8) // on the stack
+		heads := make([]uint64, 0, 8) // a fixed capacity keeps the slice on the stack
 		for _, name := range s.entry.freed {
 			heads = s.appendHeads(heads, name)
 		}
@@ -201,7 +203,7 @@ func (s *State) grantSlot(w *waiter) (next uint64) {
 // false if it has rejected the waiter and the resources go to the next waiter at once.
 func (s *State) grantWaiter(w *waiter, resources []string) bool {
 	if err := s.checkLeaseQuota(&w.acquisition, w.leaseQuota); err != nil {
-		s.reject(w, err) // left at the head, the waiter would block other API keys
+		s.reject(w, err) // left at the head of the queue, the waiter would block other API keys
 		return false
 	}
 	h := liveLease{acquisition: w.acquisition, queued: true, waited: s.now - w.since}
@@ -216,7 +218,9 @@ func (s *State) grantWaiter(w *waiter, resources []string) bool {
 		s.stalled = true
 	default: // the tokens are exhausted
 		s.reject(w, err)
-		return w.limit == 0 // released versions serve the next waiter only in the next round
+		// In a pool, the next waiter is not served until the next pass of grantWaiters. Released versions do the same,
+		// and replicas must agree.
+		return w.limit == 0
 	}
 	return true
 }
@@ -254,8 +258,8 @@ func withArrivals(set []uint64, arrivals ...uint64) []uint64 {
 	return set
 }
 
-// retryStalled reconsiders the waiters that a temporary limit has blocked. It scans every queue, so it runs only when
-// the rate limit rises, and not in every entry.
+// retryStalled reconsiders the waiters whose grants a temporary limit has delayed. It scans every queue, so it runs
+// only when the rate limit rises, and not in every entry.
 func (s *State) retryStalled() {
 	if !s.stalled {
 		return

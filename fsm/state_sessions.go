@@ -35,7 +35,8 @@ func (s *State) describeSession(sess *session) lease.Session {
 	return v
 }
 
-// membersOf iterates in order over the tokens or the arrivals of a session.
+// membersOf iterates in order over the tokens of a session's leases or the arrival numbers of its waiters, depending on
+// kind.
 func (s *State) membersOf(sess *session, kind byte) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
 		end := memberKey(sess.id, kind+1, 0)

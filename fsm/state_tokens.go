@@ -8,8 +8,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// continueAbove moves the counter to a floor. If the rate limit leaves no room there, grants pause for delay, and
-// the limit then counts from the floor.
+// continueAbove sets the floor, and moves the token counter to it. If the rate limit leaves no room above that floor,
+// grants pause for delay ms, and the limit then counts from the floor.
 func (s *State) continueAbove(floor lease.Token, delay int64) {
 	if s.now < s.grantsFrom || floor > s.ceiling()-1<<lease.FloorShift {
 		from := max(s.grantsFrom, s.now+delay)
@@ -39,7 +39,8 @@ func (s *State) checkGranting() *lease.Error {
 	return nil
 }
 
-// ceiling is the largest number that the token counter, and each sequence without a start, may reach by now.
+// ceiling returns the largest number that the token counter, and each sequence without an explicit start, may reach by
+// now.
 func (s *State) ceiling() lease.Token { return s.ceilingAt(s.now) }
 
 // ceilingAt is the rate limit: rateFrom + ((1 + whole seconds since grants started) << 18), at most MaxToken.

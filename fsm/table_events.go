@@ -41,13 +41,13 @@ type eventLog struct {
 	size    int64 // estimated bytes
 	scratch []byte
 
-	// The current entry's events are packed when the entry ends, because a later grant in the same entry completes an
-	// earlier event.
+	// pending has the current entry's events. They are packed only when the entry ends, because a later grant in the
+	// same entry adds its token to the event that ended the previous lease.
 	pending []event
 	endings map[string]uint32 // by resource: the number of the pending event that ended its lease
 }
 
-// maxReusedEvents limits the buffers that are kept for the next entry.
+// maxReusedEvents is the most events for which the buffers of one log entry are kept for the next entry.
 const maxReusedEvents = 2048
 
 func (l *eventLog) len() int { return l.records.Len() + len(l.pending) }

@@ -38,7 +38,7 @@ type history struct {
 	size       int64         // estimated bytes
 	scratch    []byte
 
-	// The values of both indexes are a position and the number of the lease's resources.
+	// byToken and latest map to a record's position and the number of its lease's resources.
 	byToken packed.Map
 	latest  packed.Map // each resource's last lease, until that lease has a successor
 }
@@ -78,7 +78,7 @@ func (h *history) add(e *endedLease) {
 		if e.superseded == 0 {
 			h.latest.Set(name, value)
 		} else {
-			h.latest.Delete(name) // a restore can leave an earlier lease without a successor
+			h.latest.Delete(name) // drop any earlier lease, which a restore can leave without a successor
 		}
 	}
 }
@@ -139,7 +139,8 @@ func (v historyView) ofResource(name string) iter.Seq[endedLease] {
 	})
 }
 
-// mentioning yields at least the leases that have text in a resource's name.
+// mentioning yields the leases that have text in a resource's name. It may also yield leases that have text in another
+// field.
 func (v historyView) mentioning(text string) iter.Seq[endedLease] {
 	return v.matching(func(r packed.Record) bool { return strings.Contains(string(r), text) })
 }

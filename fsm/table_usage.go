@@ -31,10 +31,10 @@ const (
 	eventBytes      = 16
 )
 
-// textBytes adds the allocator's rounding to a length.
+// textBytes estimates the memory of a text of n bytes, including the allocator's rounding.
 func textBytes(n int) int64 { return int64(n + n/8) }
 
-// namesBytes counts each name twice: in its record and in an index.
+// namesBytes estimates the memory of a list of names. Each name counts twice: in its record and in an index.
 func namesBytes(names []string) (n int64) {
 	for _, name := range names {
 		n += resourceBytes + 2*textBytes(len(name))

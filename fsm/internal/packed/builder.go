@@ -24,7 +24,8 @@ func (b *Builder) Add(key string, value []byte) bool {
 	}
 	b.tail.insert(i, key, value, true)
 	if b.tail.full() {
-		// The largest key stays in the tail, as its lower bound.
+		// Move all but the largest key to a new leaf. The largest stays, as the lower bound of the keys that belong in
+		// the tail.
 		last := len(b.tail.slots) - 1
 		b.built.appendLeaf(b.tail.slice(0, last))
 		key, value, _ := b.tail.entry(last)

@@ -130,7 +130,8 @@ func (m *Map) Freeze() MapView {
 	return m.MapView
 }
 
-// own makes a node writable. A copy can share the page's data, because data is only appended to.
+// own returns the node at *at, after replacing it with a copy if a frozen view shares it. The copy can share the page's
+// data, because data is only appended to.
 func (m *Map) own(at **node) *node {
 	if (*at).epoch != m.epoch {
 		*at = (*at).clone(m.epoch)
@@ -170,7 +171,7 @@ func (m *Map) tryAppend(key string, value []byte) bool {
 	leaf.slots = append(leaf.slots, leaf.write(key[leaf.prefixLen:], value))
 	leaf.count++
 	for n := m.root; n != leaf; n = n.children[len(n.children)-1] {
-		n.count++ // the ancestors of a writable node are writable
+		n.count++ // safe: the leaf is not shared with a frozen view, so neither are its ancestors
 	}
 	return true
 }
@@ -209,8 +210,8 @@ func (n *node) addChild(i int, bound string, child *node) {
 	n.children = slices.Insert(n.children, i+1, child)
 }
 
-// split divides child i, which must be writable. The last node is divided near its end, so that ascending keys
-// leave nearly full nodes behind.
+// split divides child i, which must not be shared with a frozen view. The last node of a level is divided near its end,
+// so that ascending keys leave nearly full nodes behind.
 func (n *node) split(i int, last bool) {
 	left, right := n.children[i], &node{epoch: n.epoch}
 	size := len(left.slots)

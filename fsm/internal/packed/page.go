@@ -95,8 +95,8 @@ func (p *page) endsBefore(key string) bool {
 	return ok && len(p.slots) > 0 && p.suffix(len(p.slots)-1) < suffix
 }
 
-// countBelow counts the slots with a smaller head: first by cache line, then within a line. Unlike in a binary search,
-// no load waits for another and no branch depends on the data.
+// countBelow counts the slots whose field head is less than head. It scans one slot per cache line, and then the slots
+// of one line. Unlike in a binary search, no load waits for another and no branch depends on the data.
 func (p *page) countBelow(head uint64) (n int) {
 	const perLine = 8
 	below := func(s slot) int { return int((uint64(s.head) - head) >> 63) }
@@ -151,7 +151,8 @@ func (p *page) shrink(last bool) {
 	}
 }
 
-// extendPrefix makes the prefix as long as possible, so that the heads differ. The page must not be empty.
+// extendPrefix makes the page's shared prefix as long as possible, so that the first bytes of the suffixes tell the
+// keys apart. The page must not be empty.
 func (p *page) extendPrefix() {
 	if n := CommonPrefix(p.suffix(0), p.suffix(len(p.slots)-1)); n > 0 {
 		p.repack(p.prefixLen+n, p.spare(false))
