@@ -22,10 +22,11 @@ const (
 
 // Estimates of the memory that a request uses, in bytes.
 const (
-	// A batch's text is held as the body, the parsed request, the log entry and the response.
+	// costPerBatchByte is 4 because a batch's text is in memory as the body, the parsed request, the log entry and the
+	// response.
 	costPerBatchByte = 4
 	costPerOperation = 1500
-	// costPerListed is one element of a listing, with a long name and the largest metadata.
+	// costPerListed is the memory for one element of a listing, with a long name and the largest metadata.
 	costPerListed = 5 << 10
 )
 
@@ -78,7 +79,7 @@ func onlyHolderOperations(body []byte) bool {
 			return seen
 		}
 		if body, found = bytes.CutPrefix(bytes.TrimLeft(rest, space), []byte(":")); !found {
-			continue // a value, not a field's name
+			continue // this "op" is a value, not a field's name
 		}
 		body, seen = bytes.TrimLeft(body, space), true
 		if !bytes.HasPrefix(body, []byte(`"renew"`)) && !bytes.HasPrefix(body, []byte(`"release"`)) {

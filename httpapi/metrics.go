@@ -103,7 +103,7 @@ func routeLabels(r *http.Request) (path, method string) {
 func (m metrics) countResponse(r *http.Request, code lease.Code) {
 	path, method := routeLabels(r)
 	if path == "/readyz" && code == lease.CodeNoLeader {
-		return // not a failed request; highwater_ready reports unreadiness
+		return // a failed readiness probe is not a failed request; highwater_ready reports it
 	}
 	m.requests.WithLabelValues(path, method, cmp.Or(string(code), "ok")).Inc()
 }

@@ -52,7 +52,7 @@ func newRoute[Req, Res any](pattern string, allowed permission[Req], op operatio
 		if err != nil {
 			return err
 		}
-		q.freeBody() // a call can wait for hours
+		q.freeBody() // free the body now, because the call can wait for hours
 
 		if err = allowed(q, req); err == nil {
 			res, err = op.call(q, req)

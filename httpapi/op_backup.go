@@ -24,7 +24,7 @@ const (
 	restoreTime = 10 * time.Minute
 )
 
-// backup streams the file. Its reader verifies the checksum at the end.
+// backup streams a backup of the state. Whoever reads the backup verifies the checksum at its end.
 var backup = operation[bool, none]{
 	query: []string{"stale"},
 	parse: func(q *request) (bool, error) { return flag(q.query, "stale") },
@@ -38,7 +38,8 @@ var backup = operation[bool, none]{
 		if q.api.audit != nil { // audited here, because the abort below skips the audit step
 			q.audit(Change{Action: "backup"}, err)
 		}
-		if err != nil && to.begun { // the client must not mistake what it has for a complete response
+		// Abort the connection, so that the client does not mistake a partial backup for a complete response.
+		if err != nil && to.begun {
 			q.api.logger.Warn("backup transfer interrupted", "error", err)
 			panic(http.ErrAbortHandler)
 		}

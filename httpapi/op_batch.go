@@ -95,7 +95,8 @@ func callPermitted(q *request, r lease.BatchRequest) ([]lease.OperationResult, e
 	if len(permitted) == 0 {
 		return results, nil
 	}
-	// A retry after a change of permissions is a different request.
+	// Include the positions of the forbidden operations in the idempotency key's hash, so that a retry after a change
+	// of permissions counts as a different request.
 	hash.Write(r.Key.Payload[:])
 	r.Key.Payload, r.Operations = [16]byte(hash.Sum(nil)[:16]), permitted
 	done, err := q.api.authority.Batch(q.Context(), r)
@@ -146,7 +147,7 @@ func (a *api) countOperations(ctx context.Context, all []lease.Operation, result
 		a.metrics.operations.WithLabelValues(l.op, l.result).Add(float64(n))
 	}
 
-	// traffic.record counts the request itself, which stands for one operation.
+	// Count one failure fewer, because traffic.record counts the failed request itself, which stands for one operation.
 	if err != nil && failed > 0 {
 		failed--
 	}

@@ -67,7 +67,8 @@ func parseEventsQuery(r *http.Request, values url.Values) (q eventsQuery, err er
 			q.types = append(q.types, lease.EventType(name))
 		}
 	}
-	// A browser that reconnects sends this header along with its original URL.
+	// Last-Event-ID takes precedence over the after parameter, because a browser that reconnects sends the header along
+	// with its original URL.
 	if header := r.Header.Values("Last-Event-ID"); strings.Join(header, "") != "" {
 		if len(header) > 1 {
 			return q, lease.BadRequest("Last-Event-ID", "is given %d times", len(header))
@@ -109,7 +110,7 @@ func (a *api) streamEvents(caller *request, q eventsQuery) error {
 	defer check.Stop()
 	beat := time.NewTicker(a.keepAlive)
 	defer beat.Stop()
-	var poll <-chan struct{} // the channel more, or nil during the pause
+	var poll <-chan struct{} // signals that there may be new events; nil during the pause between polls
 	pause := time.NewTimer(0)
 	defer pause.Stop()
 	for {
@@ -212,9 +213,10 @@ func (a *api) firstEvents(ctx context.Context, q *eventsQuery) (
 		case <-more:
 		case <-timeout.C:
 			if err := a.checkReady(); err != nil {
-				return nil, next, nil, err // the ID may be valid on other nodes
+				return nil, next, nil, err // this node is not ready, and the event ID may be valid on other nodes
 			}
-			// The zero ID belongs to no generation, so this returns events-gone.
+			// This node is ready and still lacks the event ID, so report events-gone. The zero ID gives that error,
+			// because it belongs to no generation.
 			return a.authority.Events(lease.EventID{}, q.prefix, q.types, eventBatch)
 		case <-ctx.Done():
 			return nil, next, nil, ctx.Err()

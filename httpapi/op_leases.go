@@ -59,7 +59,8 @@ var acquireSeveral = operation[lease.AcquireRequest, lease.Lease]{
 	call: func(q *request, r lease.AcquireRequest) (lease.Lease, error) {
 		granted, err := callAcquire(q, r)
 		if held, ok := errors.AsType[*lease.Error](err); ok && held.Code == lease.CodeLeaseHeld && len(r.With) == 0 {
-			e := *held // a list of one resource also gets blocked_by
+			// Add blocked_by to a copy of the error, so that a list of one resource gets it too.
+			e := *held
 			e.BlockedBy = []lease.Blocker{
 				{Resource: r.Resource, Holder: e.Holder, CurrentToken: e.CurrentToken, Remaining: e.Remaining},
 			}
@@ -74,11 +75,11 @@ var acquireSeveral = operation[lease.AcquireRequest, lease.Lease]{
 func toAcquire(q *request, path string, body wire.Acquire, resources ...string) (lease.AcquireRequest, error) {
 	r, err := body.ToAcquire(resources...)
 	if _, onSocket := q.w.(*socket); onSocket && err == nil && r.Wait > 0 {
-		// Over HTTP, a wait occupies no goroutines beyond net/http's.
+		// A wait must use HTTP, where it occupies no goroutines beyond net/http's.
 		err = lease.BadRequest("wait_ms", "must not be given on a socket")
 	}
 	if err == nil {
-		body.WaitMS = 0 // a retry may wait for a different time
+		body.WaitMS = 0 // omitted from the idempotency key's hash, because a retry may wait for a different time
 		r.Key, err = q.idempotencyKey(path, body)
 	}
 	r.Caller = q.key.Caller()
@@ -104,7 +105,8 @@ func callAcquire(q *request, r lease.AcquireRequest) (lease.Lease, error) {
 		ctx = waitCtx
 	}
 	granted, err := q.api.authority.Acquire(ctx, r)
-	if r.Wait == 0 || err == nil && granted.Waited == 0 { // time in a queue is not the cluster's latency
+	// Record the latency only if the request did not queue: time in a queue is not the cluster's latency.
+	if r.Wait == 0 || err == nil && granted.Waited == 0 {
 		q.api.traffic.observe(begun, time.Now())
 	} else if err != nil && q.key.Revoked().Err() != nil {
 		err = errRevoked
@@ -119,7 +121,7 @@ func auditAcquire(q *request, r lease.AcquireRequest, granted lease.Lease, err e
 	}
 	if r.Limit > 0 {
 		c.Detail = "limit " + strconv.Itoa(r.Limit)
-		if err == nil { // otherwise the line names the pool
+		if err == nil { // after a grant, the audit line names the slot instead of the pool
 			c.Resources[0] = granted.Resource
 		}
 	}
@@ -253,7 +255,7 @@ var getToken = operation[lease.Token, wire.Token]{
 		info, age, err := q.api.authority.GetToken(q.Context(), t, q.stale)
 		setAge(q.w, q.stale, age)
 		granted := len(info.Resources)
-		if granted > 0 { // every API key may read a forgotten token
+		if granted > 0 { // a forgotten token has no resources, and every API key may read it
 			info.MinHoldRemaining = q.minHoldOf(t)
 		}
 		info.Resources = slices.DeleteFunc(info.Resources, func(r string) bool { return !q.key.May(auth.Read, r) })

@@ -40,11 +40,11 @@ type StoredResumer interface {
 // PauseRecorder is a [Resumer] that remembers the sequences which applications have asked for during a pause.
 type PauseRecorder interface {
 	Resumer
-	// NoteRefusedStart is called for each start that [PauseChecker] has refused.
+	// NoteRefusedStart is called for each start of a sequence that [PauseChecker] has refused.
 	NoteRefusedStart(name string)
 	GetPause() lease.Pause
-	// CheckResume is called first when the node is to be resumed. If it fails, the node stays paused, unless the request
-	// accepts an overflow and GetPause has no refused starts.
+	// CheckResume is called first when the node is to be resumed. If it fails, the node stays paused. The exception is
+	// a request that accepts an incomplete list of refused starts (see [lease.Pause]), if GetPause lists none.
 	CheckResume() error
 }
 
@@ -53,7 +53,8 @@ var getPause = operation[none, wire.Pause]{
 		pause, err := callMethod(func(a PauseRecorder, _ context.Context, _ none) (lease.Pause, error) {
 			return a.GetPause(), nil
 		})(q, none{})
-		if q.api.keys == nil { // no start is refused, so there is nothing to listen for
+		// Without API keys, no start of a sequence is refused, so the caller need not wait for applications' retries.
+		if q.api.keys == nil {
 			pause.Listening = 0
 		}
 		return wire.FromPause(pause), err

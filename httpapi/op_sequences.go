@@ -8,8 +8,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// The admin permission covers the routes that a recovery needs. That gives an administrator nothing new, because a
-// backup and a restore already show and change as much.
+// The admin permission also allows the sequence routes that a recovery needs. That gives an administrator nothing new,
+// because a backup and a restore already show and change as much.
 var sequenceRoutes = []route{
 	newRoute("POST /v1/sequences/{name}", mayAllocate, allocate),
 	newRoute("PUT /v1/sequences/{name}", orAdminister[lease.StartRequest](mayAllocate), startSequence),

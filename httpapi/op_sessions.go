@@ -8,8 +8,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// An existing session has no name that a permission could cover. It is available to the API key that created it, and
-// to keys with operate:*.
+// Permissions apply to names, and a session has none. So an existing session is available to the API key that created
+// it, and to keys with operate:*.
 var sessionRoutes = []route{
 	newRoute("PUT /v1/sessions/{session}", anyKey, renewSession),
 	newRoute("DELETE /v1/sessions/{session}", anyKey, endSession),
@@ -19,7 +19,8 @@ var sessionRoutes = []route{
 }
 
 func parseSessionID(q *request) (lease.SessionID, error) {
-	if q.pathParameter() == (lease.SessionID{}).String() { // well formed, but the authority would read it as "none"
+	// The all-zero ID is well formed, but the authority would read it as "no session".
+	if q.pathParameter() == (lease.SessionID{}).String() {
 		return lease.SessionID{},
 			&lease.Error{Code: lease.CodeSessionLost, Reason: lease.ReasonForgotten, Detail: "no session has this id"}
 	}

@@ -166,7 +166,7 @@ func (q *request) readBody() error {
 		return tooLarge()
 	}
 	body := q.Body
-	if q.ContentLength < 0 { // otherwise net/http enforces the length
+	if q.ContentLength < 0 { // limit a body of unknown length; net/http enforces a declared length
 		body = http.MaxBytesReader(q.w, body, MaxBody)
 	}
 	q.body = newBuffer()
@@ -188,7 +188,7 @@ func (q *request) readBody() error {
 				q.uploadRefused = true
 				return err
 			}
-			b.b = slices.Grow(b.b, max(0, int(size)+1-len(b.b))) // one more byte, to find the end
+			b.b = slices.Grow(b.b, max(0, int(size)+1-len(b.b))) // one more byte, so that reading EOF needs no growth
 		}
 		if len(b.b) == cap(b.b) {
 			b.b = slices.Grow(b.b, len(b.b))
@@ -196,8 +196,8 @@ func (q *request) readBody() error {
 	}
 }
 
-// normalize handles a byte order mark, and empties a body that is blank or null. UTF-8 does not go through
-// textfile.Decode, which would change line endings inside metadata.
+// normalize converts a UTF-16 body to UTF-8, removes a byte order mark, and empties a body that is blank or null. UTF-8
+// does not go through textfile.Decode, which would change line endings inside metadata.
 func (b *buffer) normalize() error {
 	if bytes.HasPrefix(b.b, []byte("\xff\xfe")) || bytes.HasPrefix(b.b, []byte("\xfe\xff")) {
 		text, err := textfile.Decode(b.b)

@@ -27,7 +27,8 @@ type socket struct {
 	limits overload.Socket
 	cancel context.CancelFunc // cancels the context of the socket's requests
 	used   atomic.Bool        // a request has arrived since the last check for idleness
-	toHTTP bool               // the client keeps the connection; set before read returns
+	// toHTTP means that the client continues over HTTP on this connection. It is set before read returns.
+	toHTTP bool
 
 	// Each request reuses the following fields.
 	request                http.Request
@@ -50,7 +51,8 @@ func newSocket(a *api, conn *websocket.Conn, handshake *http.Request) *socket {
 	return s
 }
 
-// closedByClient agrees to continue over HTTP, unless the node is stopping and would not respond there.
+// closedByClient handles the client's close code. For wire.SocketToHTTP, it agrees to continue over HTTP on the same
+// connection, unless the node is stopping and would not respond there.
 func (s *socket) closedByClient(code int, _ string) error {
 	if code == wire.SocketToHTTP && s.api.sockets.stopping.Err() == nil {
 		s.toHTTP = s.sendClose(code) == nil
@@ -75,7 +77,7 @@ func (s *socket) run() {
 	}
 }
 
-// executeAll executes requests until the client leaves, or the node retires the socket between two of them.
+// executeAll executes requests until the client leaves, or the node ends the socket between two of them.
 func (s *socket) executeAll() {
 	wanted, retire := context.WithCancel(s.api.sockets.draining)
 	defer retire()
@@ -92,8 +94,8 @@ func (s *socket) executeAll() {
 		case <-retired:
 		}
 	}
-	// After a failed write, sending the close code fails too. So its promise, that unanswered requests were not
-	// executed, never follows a response that was lost.
+	// The close code promises that requests without a response were not executed. It is never sent after a response was
+	// lost, because sending fails once any write has failed.
 	_ = s.sendClose(wire.SocketUnread)
 	defer time.AfterFunc(closeLinger, func() { s.conn.Close() }).Stop()
 	for message := range messages {
@@ -122,7 +124,8 @@ func (s *socket) read(messages chan<- *buffer) {
 	}
 }
 
-// retireIfIdle retires a socket that has had no request for between half of idleTimeout and all of it.
+// retireIfIdle calls retire, which ends the socket, once the socket is idle. That takes between half of idleTimeout and
+// all of it without a request.
 func (s *socket) retireIfIdle(wanted context.Context, retire func()) {
 	for ticks := time.Tick(s.api.socketIdle); ; {
 		select {

@@ -31,13 +31,14 @@ func (s *stream) start() {
 	s.b = fmt.Appendf(s.b, ": from %s\nid: %[1]s\nretry: %d\n\n", s.position, reconnectDelay.Milliseconds())
 }
 
-// heartbeat advances the client past events that its filter excludes, so that its ID stays within retention.
+// heartbeat adds a keep-alive with the stream's current position as its ID. That advances the client past events that
+// its filter excludes, so that the ID from which it would resume is still retained.
 func (s *stream) heartbeat() { s.b = fmt.Appendf(s.b, ": alive\nid: %s\n\n", s.position) }
 
 func (s *stream) event(kind string, id lease.EventID, data any) {
 	s.b = fmt.Appendf(s.b, "event: %s\nid: %s\ndata: ", kind, id)
 	text, err := json.Marshal(data)
-	if err != nil { // stored events are validated
+	if err != nil { // cannot happen, because stored events are validated
 		text = []byte("{}")
 	}
 	s.b = append(append(s.b, text...), "\n\n"...)

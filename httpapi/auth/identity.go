@@ -21,15 +21,15 @@ const DefaultAudience = "highwater"
 // maxClaim limits an issuer, a subject and an audience in the auth file, in bytes.
 const maxClaim = 1024
 
-// Claims are the contents of a verified token.
+// Claims are the contents of a verified identity token (a JSON Web Token).
 type Claims struct {
 	Issuer, Subject string
 	Audience        []string
 }
 
-// Verifier checks the signature and the validity period of tokens.
+// Verifier checks the signature and the validity period of identity tokens.
 type Verifier interface {
-	// SetIssuers replaces the issuers whose tokens are accepted. It must not wait for them.
+	// SetIssuers replaces the issuers whose tokens are accepted. It must not wait for a response from them.
 	SetIssuers(issuers []string)
 	// Verify returns a token's claims, or a *lease.Error that does not contain the token.
 	Verify(ctx context.Context, token string) (Claims, error)
@@ -57,7 +57,8 @@ func IsLoopback(u *url.URL) bool {
 	return u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback()
 }
 
-// CheckIdentity validates the fields of a line that accepts tokens. Errors name the field, after prefix.
+// CheckIdentity validates the fields of an auth file's line that accepts identity tokens. An error names the field,
+// with prefix before the name.
 func (l Line) CheckIdentity(prefix string) error {
 	if l.Issuer == "" {
 		return lease.BadRequest(prefix+"issuer", "is required with %[1]ssubject or %[1]saudience", prefix)
@@ -85,13 +86,13 @@ func checkClaim(field, literal, value, wildcardRule string) error {
 	return nil
 }
 
-// identity is a line that accepts tokens.
+// identity is a line of the auth file that accepts identity tokens.
 type identity struct {
 	audience string
 	key      *Key
 }
 
-// subjects indexes the lines of one issuer by their subject, without any "*".
+// subjects indexes the auth file's lines for one issuer by their subject, without any trailing "*".
 type subjects struct {
 	exact, prefixes map[string][]identity
 	prefixLengths   []int // longest first
@@ -99,7 +100,8 @@ type subjects struct {
 
 func indexIdentities(keys table) map[string]*subjects {
 	issuers := map[string]*subjects{}
-	// The order decides between lines that differ only in their audience, and must be the same on every node.
+	// Sort by audience. The order decides between lines that differ only in audience, and must be the same on every
+	// node.
 	byAudience := func(a, b credential) int { return strings.Compare(a.audience, b.audience) }
 	for _, c := range slices.SortedFunc(maps.Keys(keys), byAudience) {
 		if c.issuer == "" {
@@ -161,7 +163,8 @@ func Unauthenticated(format string, args ...any) error {
 	return &lease.Error{Code: lease.CodeUnauthenticated, Field: "Authorization", Detail: fmt.Sprintf(format, args...)}
 }
 
-// UseVerifier enables the lines that have an issuer. Call it before Watch, and before the first request.
+// UseVerifier enables the auth file's lines that accept identity tokens. Call it before Watch, and before the first
+// request.
 func (k *Keys) UseVerifier(v Verifier) {
 	k.verifier = v
 	k.announceIssuers()
@@ -176,7 +179,7 @@ func (k *Keys) announceIssuers() {
 // Authenticate returns the key that a client's API key or token stands for, and the subject if it is a token. It can
 // wait briefly for an issuer's signing keys.
 func (k *Keys) Authenticate(ctx context.Context, sent string) (key *Key, subject string, err error) {
-	// Tokens come first because they are long, which makes hashing them costly.
+	// Try the credential as an identity token first. Such tokens are long, so hashing them as API keys is costly.
 	if k.verifier != nil && strings.Count(sent, ".") >= 2 {
 		var claims Claims
 		if claims, err = k.verifier.Verify(ctx, sent); err == nil {
@@ -185,7 +188,8 @@ func (k *Keys) Authenticate(ctx context.Context, sent string) (key *Key, subject
 			}
 		}
 	}
-	// An API key that an operator has chosen can look like a token.
+	// Try the credential as an API key even if it failed as a token: a key that an operator has chosen can look like
+	// one.
 	if key = k.Find(sent); key != nil {
 		return key, "", nil
 	}

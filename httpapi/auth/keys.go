@@ -224,7 +224,8 @@ func (k *Keys) Reload() (changed bool, err error) {
 			if was.caller.Quota == key.caller.Quota {
 				read[c] = was
 			}
-			key.revoked, key.revoke = was.revoked, was.revoke // a new quota interrupts nothing
+			// Keep the same revocation context, so that a changed quota does not interrupt requests in progress.
+			key.revoked, key.revoke = was.revoked, was.revoke
 		}
 	}
 	k.loaded.Store(&contents{read, indexIdentities(read), read.digest()})

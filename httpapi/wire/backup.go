@@ -6,7 +6,8 @@ import "github.com/highwater/highwater/lease"
 type Restored struct {
 	Floor     lease.Token `json:"floor"`
 	LastToken lease.Token `json:"last_token"`
-	// LeasesEnded counts the resources whose leases can no longer be renewed, without records such as those of named runs.
+	// LeasesEnded counts the resources whose leases can no longer be renewed. It omits leases that only store a fact,
+	// such as the records of named runs.
 	LeasesEnded int `json:"leases_ended"`
 	// Frozen lists the sequences whose next value an operator must set.
 	Frozen []string `json:"frozen"`

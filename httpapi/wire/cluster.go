@@ -110,10 +110,10 @@ type Node struct {
 	FilesDisappeared bool `json:"files_disappeared,omitzero"`
 	// LeaderPriority is the node's --leader-priority.
 	LeaderPriority int `json:"leader_priority,omitzero"`
-	// HandoverWithheld says why the leader does not hand over to the node, although priorities call for that.
+	// HandoverWithheld says why the leader does not transfer leadership to the node, although priorities call for that.
 	HandoverWithheld string `json:"handover_withheld,omitzero"`
-	// HandoverWithheldUntil is when the leader stops withholding the handover, in RFC 3339 format. It is absent if the
-	// handover is withheld for as long as the cause lasts.
+	// HandoverWithheldUntil is when the leader stops delaying that transfer, in RFC 3339 format. It is absent if the
+	// delay lasts as long as its cause.
 	HandoverWithheldUntil string `json:"handover_withheld_until,omitzero"`
 }
 

@@ -45,7 +45,7 @@ func (e encoder) optionalMetadata(value jsontext.Value) encoder {
 	return append(e.raw(`,"metadata":`), value...)
 }
 
-// end closes an object, after marking it as replayed if it is.
+// end closes an object, after adding "replayed":true if replayed is set.
 func (e encoder) end(replayed bool) []byte {
 	if replayed {
 		e = e.raw(`,"replayed":true`)

@@ -36,7 +36,8 @@ func required[T any](f field[T]) field[T] {
 	return f
 }
 
-// value is a field that is read by a method of reader, and stored where at points.
+// value returns the description of a field that the function read parses, and that is stored where the function at
+// points.
 func value[T, V any](name string, read func(*reader, string) (V, error), at func(*T) *V) field[T] {
 	return field[T]{name: name, read: func(r *reader, into *T) (err error) {
 		*at(into), err = read(r, name)

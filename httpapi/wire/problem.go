@@ -114,7 +114,8 @@ func FromError(e *lease.Error) Problem {
 		Reason: e.Reason, SupersededBy: e.SupersededBy, HighWater: e.HighWater, Leader: e.Leader,
 		Procedure: e.Procedure, Replayed: e.Replayed,
 	}
-	if e.Code == lease.CodeLeaseLost && e.Reason == lease.ReasonRestored { // the lease lasts until its deadline
+	// A restored lease gets its own title, because it is not lost: it lasts until its deadline.
+	if e.Code == lease.CodeLeaseLost && e.Reason == lease.ReasonRestored {
 		p.Title = "The lease cannot be renewed"
 	}
 	if text, ok := storedtext.Display[e.Detail]; ok {

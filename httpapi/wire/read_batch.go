@@ -36,7 +36,8 @@ func (r *reader) operations(name string) (all []lease.Operation, err error) {
 			return lease.BadRequest(name, "must be 1 to %d operations", lease.MaxOperations)
 		}
 		o, err := r.operation()
-		if bad, ok := err.(*lease.Error); ok && bad.Field != name { // a syntax error may already name the list
+		// Prefix the field with the operation's position, unless a syntax error has named the whole list.
+		if bad, ok := err.(*lease.Error); ok && bad.Field != name {
 			at := *bad
 			at.Field = strings.TrimSuffix("operations["+strconv.Itoa(i)+"]."+bad.Field, ".")
 			return &at

@@ -102,7 +102,8 @@ function confirmRevocation(resource, { min_hold_remaining_ms: hold, ...fields },
       // after a job has finished.
       if (hold) {
         const now = await askLeader(token).catch((error) => { throw Object.assign(error, { unsent: true }); });
-        // Every end but a release starts the lock delay. The whole delay is an upper bound for what is left.
+        // Any end of a lease other than a release starts the lock delay. Use the whole delay as an upper bound for what
+        // is left of it.
         const left = { ...now, delay: now.state !== 'released' && delay };
         if (now.state !== 'current' && !now.min_hold_remaining_ms) throw await endedError('lease', resource, token);
         if (now.state !== 'current') return isOpen() ? offerEndOfHold(resource, left) : alreadyEnded(grant);
@@ -134,8 +135,8 @@ function offerEndOfHold(resource, { min_hold_remaining_ms: hold, ...fields }, wa
   });
 }
 
-// transfer opens the dialog that transfers leadership. The notice of success stays for as long as the function leads
-// confirms the new leader.
+// transfer opens the dialog that transfers leadership. The notice of success stays for as long as the callback leads
+// returns true for the new leader.
 export function transfer(leader, followers, leads) {
   $('target').replaceChildren(...followers.map((n) => element('option', n.id)));
   confirmAction({

@@ -1,7 +1,7 @@
 // Requests to the node that served the page. Paths are relative, so that a path prefix is kept.
 let key = ''; // the API key, which is never stored elsewhere
 
-const maxAge = 3000; // ms
+const maxAge = 3000; // the age, in ms, beyond which a node's state counts as stale
 const unknownAge = '9223372036855';
 
 export const setKey = (text) => { key = text.replace(/[^!-~]/g, ''); }; // pasted text can have invisible characters

@@ -34,7 +34,8 @@ function load() {
   const tab = currentTab();
   const { prefix = '', after = '', holder, token, resource, session, frozen, restored, runs } = view();
   const page = { prefix, after, ...((frozen || restored) && { limit: 1000 }) };
-  const name = resource && !hasBadSegment(resource) && resource; // the lease section explains a bad name
+  // An invalid name is not looked up. The lease section explains why it is invalid.
+  const name = resource && !hasBadSegment(resource) && resource;
   const loadRuns = readRuns(resource);
   const browsing = tab === 'leases' && !resource && !token;
   const leases = holder ? url('inspect/leases', { ...page, holder }) : url('leases', { ...page, ...local });
@@ -64,7 +65,8 @@ const refresh = () => (document.hidden || $('stop-refreshing').checked || $('vie
 
 function navigate() {
   const tab = currentTab(), fields = view(), { prefix = '', token, resource, session } = fields;
-  if (resource?.endsWith('/')) return location.replace(at({ tab, prefix: resource })); // no name ends with a slash
+  // A resource that ends with a slash is meant as a prefix, because no name ends with one.
+  if (resource?.endsWith('/')) return location.replace(at({ tab, prefix: resource }));
   $('stop-refreshing').checked = false;
   dismiss();
   for (const link of $('tabs').children) {
@@ -129,7 +131,7 @@ $('search').addEventListener('submit', (event) => {
   askAgain();
 });
 $('search').addEventListener('input', ({ target }) => {
-  // A leftover resource or token would hide the results of the new search.
+  // Clear the other field: a leftover resource or token would hide the results of the new search.
   for (const field of [$('resource'), $('token')]) if (field !== target) field.value = '';
 });
 addEventListener('click', ({ target }) => target.closest('a')?.href === location.href && askAgain());
@@ -139,7 +141,8 @@ document.addEventListener('visibilitychange', refresh);
 addEventListener('unauthenticated', ({ detail }) => signOut(hasKey() ? detail : ''));
 addEventListener('forbidden', ({ detail: signal }) => $('search').hidden || hintAtAccess(currentTab(), signal));
 addEventListener('acted', () => {
-  $('stop-refreshing').checked = false; // one more read would not do, because a follower learns of a change later
+  // Resume polling after an action. A single read could miss the change, because a follower learns of it later.
+  $('stop-refreshing').checked = false;
   refresh();
 });
 addEventListener('hashchange', navigate);

@@ -1,7 +1,7 @@
 // The dialog that confirms an action, and the notices about its outcome.
 import { $, element, second, setText, utc } from './render.js';
 
-let shown = new AbortController(); // aborted once the dialog no longer belongs to its action
+let shown = new AbortController(); // aborted when the current dialog is dismissed or replaced
 
 // announce makes the page refresh, so that an action's outcome does not appear above data from before the action.
 const announce = () => dispatchEvent(new Event('acted'));
@@ -16,11 +16,11 @@ export function notify(text, holds) {
     if (notice.isConnected && holds()) return;
     notice.remove();
     clearInterval(check);
-  }, 2 * second); // the page needs time to catch up
+  }, 2 * second); // the interval gives the page time to load data from after the action
 }
 
-// dismiss closes the dialog and clears the notices. It returns a signal for the lookups of the next dialog, which
-// must not open after another dismissal.
+// dismiss closes the dialog and clears the notices. It returns an abort signal for the requests that prepare the next
+// dialog. The next dismissal aborts that signal, and that dialog must then not open.
 export function dismiss() {
   shown.abort();
   shown = new AbortController();

@@ -8,7 +8,8 @@ import { resourceLink, tokenLink } from './view.js';
 const entriesBack = 5000; // how many log entries before the present the list starts
 const maxRows = 200;
 
-// happening returns the text for an event. An event has no metadata, so only the record of a named run is recognized.
+// happening returns the text for an event. An event has no metadata, so of the leases that store a fact, only the
+// record of a named run is recognized.
 const happening = ({ event, resource, reason }) =>
   outcome(event) + (recordOf({ resource }) ? ' (record of a finished run)' : '') + (reason ? `: ${reason}` : '');
 
@@ -40,7 +41,8 @@ export const follow = (prefix) => {
       if (error.status !== 410) {
         if (narrowed) throw error;
         const [only, ...others] = await readableParts(error, { prefix }, section, signal);
-        if (others.length) { // a stream has one prefix
+        // A stream has only one prefix. If the API key may read several, wait for the user to choose one.
+        if (others.length) {
           section.classList.add('undecided');
           return 3600 * second;
         }
@@ -54,7 +56,8 @@ export const follow = (prefix) => {
       return 0;
     }
     const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-    for (let text = '', whyEmpty; ;) { // a restore ends the stream, so whyEmpty cannot become outdated
+    // whyEmpty is computed once per stream. Only a restore could change it, and a restore ends the stream.
+    for (let text = '', whyEmpty; ;) {
       const { value, done } = await reader.read().catch(noResponse);
       if (done) throw new Error('The stream has ended');
       hear();

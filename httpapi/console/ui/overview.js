@@ -50,7 +50,8 @@ export function showCluster(response, section) {
   fill($('nodes'), nodes, (n) => n.id, (n) => {
     const seen = !n.healthy && n.last_contact_ms && `last seen ${duration(n.last_contact_ms)} ago`;
     return [
-      // Behind a gateway, the nodes' own addresses are usually unreachable.
+      // Link to a node only if this page has no path prefix. Behind a gateway, the nodes' own addresses are usually
+      // unreachable.
       n.http_addr && location.pathname === '/' ? [n.id, `${location.protocol}//${n.http_addr}/`] : n.id,
       n.role, [n.healthy ? 'yes' : 'no', n.paused && 'paused', n.own_reason, seen].filter(Boolean).join(', '), n.lag,
       n.commit ? `${n.version}+${n.commit.slice(0, 7)}` : n.version, n.http_addr, n.cluster_addr,

@@ -20,7 +20,8 @@ export function recordOf({ resource, metadata }) {
   }
   const { job, label, purpose, removal } = metadata.record ?? {};
   const isWhole = [job, label, purpose, removal].every((text) => typeof text === 'string' && text);
-  if (!isWhole || !resource.startsWith(`${job}/.`)) return undefined; // metadata.record belongs to an application
+  // If the description is incomplete or does not fit the name, the field metadata.record is an application's own data.
+  if (!isWhole || !resource.startsWith(`${job}/.`)) return undefined;
   return { job, label: printable(label), purpose: printable(purpose), removal: printable(removal) };
 }
 

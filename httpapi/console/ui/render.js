@@ -97,7 +97,7 @@ export function fill(table, items, id, cells) {
         if (!target.querySelector('a')) target.replaceChildren(element('a'));
         target = Object.assign(target.firstChild, { href: url });
       }
-      if (!url) target.querySelector('a')?.remove(); // even if the text is the same
+      if (!url) target.querySelector('a')?.remove(); // remove an old link even if the text is the same
       setText(target, text);
     });
   });
@@ -113,7 +113,7 @@ function fact(name, value) {
   return links[name]?.(value) ?? value;
 }
 
-// facts lists the defined fields of an object.
+// facts fills a section's table with the fields of an object that are not undefined.
 export function facts(fields, section) {
   const known = Object.entries(fields).filter(([, value]) => value !== undefined);
   fill(section.querySelector('.facts'), known, ([name]) => name,

@@ -47,7 +47,8 @@ async function repeat(section, path, update, signal) {
       const sentences = [`${error.message}.`, error.stale && staleWarning, seen && `Last updated at ${seen}.`];
       report(section, sentences.filter(Boolean).join(' '), true);
       section.classList.toggle('invalid', error.status === 400);
-      if (error.status === 403) { // each retry would add a line to the audit log
+      // Do not retry a forbidden request, because each retry would add a line to the audit log.
+      if (error.status === 403) {
         section.classList.toggle('forbidden', !seen);
         return dispatchEvent(new CustomEvent('forbidden', { detail: signal }));
       }
@@ -69,10 +70,11 @@ export async function readableParts(error, { prefix, names }, section, signal) {
   return parts.filter((part) => !parts.some((other) => other !== part && other.endsWith('/') && part.startsWith(other)));
 }
 
-// poll returns an updater that loads a path and shows the result. load may ask for a longer pause.
+// poll returns an update function for run, which loads a path and shows the result. load may ask for a longer pause
+// before the next update.
 export const poll = (show, load = read) => async (section, path, signal) => {
   const { body, stale, pause } = await load(path, signal, section);
-  signal.throwIfAborted(); // load may have turned an error into a result
+  signal.throwIfAborted(); // check here, because load may have turned the abort's error into a result
   section.dataset.seen = utc();
   show(body, section);
   report(section, stale ? staleWarning : '', stale);
