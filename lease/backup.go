@@ -4,7 +4,8 @@ import "time"
 
 // RestoreRequest holds the options for restoring a backup.
 type RestoreRequest struct {
-	// AtLeast is a lower bound for the new floor. With zero, the known counters and the clock decide.
+	// AtLeast is a lower bound for the new floor. With zero, the floor depends only on the clock, the cluster's last
+	// token and the backup's.
 	AtLeast Token
 	// OtherCluster allows a backup from a different cluster.
 	OtherCluster bool
@@ -15,7 +16,8 @@ type RestoreRequest struct {
 // Restored is the result of a restore.
 type Restored struct {
 	Floor Floor
-	// Ended counts the resources whose leases can no longer be renewed, except for records such as those of named runs.
+	// Ended counts the resources whose leases can no longer be renewed. It omits leases that only store a fact, such as
+	// the records of named runs.
 	Ended  int
 	Frozen []string // sequences that need a new start
 	// BlockedFor is about how long the last of the resources in Ended stays unavailable, unless its lease is released.

@@ -7,7 +7,7 @@ const MaxOperations = 1000
 // independently: a batch is not a transaction.
 type BatchRequest struct {
 	Operations []Operation // 1 to MaxOperations
-	Key        Key         // covers the whole batch
+	Key        Key         // the idempotency key of the whole batch
 	Caller     Caller      // overrides each operation's Caller
 }
 
@@ -22,8 +22,8 @@ type Operation struct {
 // OperationResult is the outcome of one operation. If Err is nil, the field for its kind is set.
 type OperationResult struct {
 	Err   *Error
-	Lease Lease // Acquire, Renew
-	Range Range // Next
+	Lease Lease // the result of an Acquire or a Renew
+	Range Range // the result of a Next
 	// Replayed reports that this is the result of an earlier request with the same idempotency key.
 	Replayed bool
 }

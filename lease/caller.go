@@ -20,7 +20,7 @@ type Caller struct {
 	Name string
 	// Operate permits acting on any lease or session. Without API keys, every caller has it.
 	Operate bool
-	// OperateOn permits acting on leases whose resources are all covered by these prefixes; see [Covers]. It is
+	// OperateOn permits acting on a lease if each of its resources matches one of these prefixes; see [Covers]. It is
 	// empty if Operate is set.
 	OperateOn []string
 	// Quota limits the state that belongs to Name.

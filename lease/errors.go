@@ -113,8 +113,8 @@ type Error struct {
 	Applied      Applied       // set for every code that is a 5xx
 	// Replayed reports that this is the result of an earlier request with the same idempotency key.
 	Replayed bool
-	// Cause is the error of package tls, if the client or a node rejected the other's certificate, or client.ErrMaxHold.
-	// Nodes never set it.
+	// Cause is the underlying error: one from package tls, if the client or a node rejected the other's certificate, or
+	// client.ErrMaxHold. Nodes never set it.
 	Cause error `json:"-"`
 }
 

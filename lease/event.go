@@ -70,7 +70,7 @@ type Event struct {
 	ID       EventID
 	Type     EventType
 	Resource string
-	Token    Token // zero for queued and left
+	Token    Token // zero for EventQueued and EventLeft
 	Holder   string
 	// At is the leader's wall-clock time (informational).
 	At     time.Time

@@ -17,7 +17,8 @@ type Recovery struct {
 	ClockDoubt string
 	// MaxFloor is the highest floor that is accepted without FloorRequest.Force.
 	MaxFloor Token
-	// Leases is the number of resources that are held, without records such as those of named runs.
+	// Leases is the number of resources that are held. It omits leases that only store a fact, such as the records of
+	// named runs.
 	Leases int
 	// BlockedMS is how many milliseconds the last of the held resources would stay unavailable after finishing the
 	// recovery, unless its lease is released.
@@ -44,7 +45,7 @@ func (r FinishRequest) Check() error {
 	return r.FloorRequest.Check()
 }
 
-// Pause is what the nodes have noticed while their pause has stopped all grants.
+// Pause lists the sequences that applications have asked for while paused nodes have stopped all grants.
 type Pause struct {
 	// RefusedStarts are the sequences that applications have tried to start, and of which the cluster knows no value.
 	// Such a start could repeat values, so the nodes refuse to resume until each of these sequences has been given a
@@ -61,7 +62,7 @@ type Pause struct {
 	Unasked []string
 }
 
-// Check returns a CodeRefused error if there are refused starts, or if a node has overflowed.
+// Check returns a CodeRefused error if RefusedStarts or Overflowed is not empty.
 func (p Pause) Check() error {
 	if err := p.CheckStarts(); err != nil || len(p.Overflowed) == 0 {
 		return err
@@ -75,7 +76,8 @@ func (p Pause) Check() error {
 	}
 }
 
-// CheckStarts is Check for an operator who has accepted an overflow.
+// CheckStarts is like Check, but ignores Overflowed. It is for an operator who accepts that RefusedStarts is
+// incomplete.
 func (p Pause) CheckStarts() error {
 	if len(p.RefusedStarts) == 0 {
 		return nil

@@ -60,10 +60,10 @@ func (r CreateSessionRequest) Check() error {
 	return cmp.Or(CheckHolder("holder", r.Holder), CheckTTL("ttl_ms", r.TTL), r.Key.Check())
 }
 
-// RenewSessionRequest is a heartbeat.
+// RenewSessionRequest extends a session to now + TTL. It is also called a heartbeat.
 type RenewSessionRequest struct {
 	Session SessionID
-	// TTL defaults to the session's TTL, and replaces it only if the deadline moves.
+	// TTL defaults to the session's TTL. It becomes the session's new TTL only if the renewal extends the deadline.
 	TTL    time.Duration
 	Caller Caller
 }

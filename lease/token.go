@@ -2,8 +2,8 @@ package lease
 
 import "strconv"
 
-// Token is a fencing token: a number larger than every token that the cluster
-// issued before it. Zero means "no token". It orders; it does not authenticate.
+// Token is a fencing token: a number larger than every token that the cluster issued before it. Zero means "no token".
+// A token orders writers; it does not authenticate them.
 type Token int64
 
 // MaxToken is the largest token, 10^15 - 1. It is exact as an IEEE 754 double, an SQL bigint and an HTTP
