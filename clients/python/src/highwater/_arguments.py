@@ -37,7 +37,10 @@ def wait(value: Duration) -> float:
 
 
 def max_hold(value: Duration | None) -> float:
-    """Return the limit in seconds, or math.inf for none. It can exceed a day, because the cluster never sees it."""
+    """Return the argument `max_hold` in seconds, or math.inf for no limit.
+
+    Unlike other durations, it can exceed a day, because the cluster never sees it.
+    """
     if isinstance(value, timedelta):
         value = value.total_seconds()
     if value is not None and (isinstance(value, bool) or not isinstance(value, (int, float)) or not value >= 0):
@@ -103,7 +106,7 @@ def acquire_body(
         body["min_hold_ms"] = min_hold_ms
     if metadata is not None:
         try:
-            # Copied, because every attempt must send the same body.
+            # The metadata is copied, because every attempt must send the same body even if the caller changes it.
             body["metadata"] = json.loads(json.dumps({**metadata}, allow_nan=False, ensure_ascii=False).encode())
         except (TypeError, ValueError) as error:
             raise BadRequest(f"metadata must be a JSON object: {error}") from None

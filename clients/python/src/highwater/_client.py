@@ -323,8 +323,8 @@ class AsyncClient(_BaseClient):
         loop, block, inside = asyncio.get_running_loop(), asyncio.timeout(None), False
 
         def cancel_block() -> None:
-            # Expiring a timeout keeps this cancellation distinct from any that comes from outside.
-            # The loss of an earlier grant, which the block never received, must not cancel the block.
+            # Cancel the block by expiring a timeout, which keeps this cancellation distinct from any that comes from
+            # outside. The loss of an earlier grant, which the block never received, must not cancel the block.
             if inside and lease._cause and not block.expired():
                 block.reschedule(0)
 

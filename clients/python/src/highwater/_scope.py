@@ -31,7 +31,7 @@ class Scope[T](AbstractContextManager[T]):
         def decorated(*args: Any, **kwargs: Any) -> Any:
             with self._create():
                 result = function(*args, **kwargs)
-                # Another decorator can hide what kind of function it is.
+                # Check the result too, because another decorator can hide that the function is async or a generator.
                 if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
                     if inspect.iscoroutine(result):
                         result.close()

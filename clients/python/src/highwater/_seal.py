@@ -21,12 +21,12 @@ Sealer = Callable[[BaseLease], Any]
 
 
 def sealers(seal: object, asynchronous: bool) -> list[Sealer]:
-    """Validate the argument before a lease is requested."""
+    """Return a function that seals a lease for each target in `seal`. Call this before acquiring, to validate them."""
     return [_sealer(target, asynchronous) for target in _targets(seal)]
 
 
 def connections(seal: object) -> list[object]:
-    """Return the connections and sessions that a seal goes through. An engine, a pool or a function names none."""
+    """Return the connections and sessions that a seal goes through. Engines, pools and functions are omitted."""
     found: list[object] = []
     for target in _targets(seal):
         if "sqlalchemy" in (packages := _packages(target)):
@@ -42,7 +42,8 @@ def _targets(seal: object) -> Sequence[object]:
 
 
 def _packages(target: object) -> set[str]:
-    return {kind.__module__.partition(".")[0] for kind in target.__class__.__mro__}  # sees through a proxy
+    # Read __class__, because type() would give the class of a proxy instead of the object behind it.
+    return {kind.__module__.partition(".")[0] for kind in target.__class__.__mro__}
 
 
 async def acquire[L: BaseLease](hold: Hold[L], sealers: list[Sealer], task: asyncio.Task[Any] | None) -> L:
@@ -73,7 +74,7 @@ async def acquire[L: BaseLease](hold: Hold[L], sealers: list[Sealer], task: asyn
 
 
 async def run(result: Any, attempt: Attempt, asynchronous: bool) -> None:
-    """Finish what a sealer has returned. A fenced block, for example, does nothing until it is entered."""
+    """Enter or await a seal function's result if necessary. A fenced block, for example, does nothing until entered."""
     attempt.is_empty_block = isinstance(result, (Scope, AsyncScope))
     if asynchronous and isinstance(result, AbstractAsyncContextManager):
         async with result:

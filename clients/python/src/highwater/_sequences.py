@@ -7,7 +7,7 @@ from ._errors import BadRequest, HighwaterError
 from ._transport import api
 from ._transport.http import Request
 
-MAX_ABOVE = 10**15 - 2  # leaves one value to issue
+MAX_ABOVE = 10**15 - 2  # the largest `above` that leaves the sequence one value to issue
 
 Send = Callable[[Request[Any]], Awaitable[Any]]
 
@@ -25,7 +25,7 @@ async def ensure(send: Send, name: str, above: int) -> None:
         except HighwaterError as error:
             if error.code != "sequence-exists":
                 raise
-        last, _ = await send(api.get_sequence(name))  # another process has started it
+        last, _ = await send(api.get_sequence(name))  # another process has started the sequence first
     if last is not None and last < above:
         behind = HighwaterError(
             f"sequence {name!r} would next issue {last + 1}, which is not above {above}; "

@@ -32,11 +32,12 @@ PAUSE = 0.05  # the delay before queueing again, and between attempts at a busy 
 
 
 def finish(runtime: Runtime, lease: BaseLease) -> None:
-    """Check a block that has ended normally: raise if its lease or its fenced writes are lost."""
+    """Raise if a hold's block has ended normally, but its lease or its fenced writes have been lost."""
     try:
         lease.check()
     except LeaseLost as error:
-        if lease._commit_note:  # a new list, because the copies of an error share their notes
+        # The note goes into a new list, because the copies of an error share their list of notes.
+        if lease._commit_note:
             error.__notes__ = [*getattr(error, "__notes__", ()), lease._commit_note]
         raise
     transactions, lease._claims.transactions = lease._claims.transactions, lease._claims.open()
@@ -64,8 +65,8 @@ class Hold[L: BaseLease]:
         self._caller, self._own = Caller(), around_caller(request.name, body["holder"], targets)
         self._reserves = cluster is None
         self._has_min_hold = "min_hold_ms" in body
-        # Holds with equal terms can share a grant. A hold with min_hold shares none, because a minimum hold must also
-        # keep the same holder out.
+        # A hold can continue the lease of an earlier hold with equal terms: the same cluster, name and pool size. A
+        # hold with min_hold has no terms, because a minimum hold must also keep the same holder out.
         self._terms = None if self._has_min_hold or cluster is None else (cluster, request.name, body.get("limit"))
         self._replacing = replacing  # the token of the reservation that the current request ends
         self._reservation, self._max_hold = replacing, max_hold
@@ -78,8 +79,9 @@ class Hold[L: BaseLease]:
         self._pid = os.getpid()
         self._task: asyncio.Task[L] | None = None
         self._ending, self._ended = asyncio.Lock(), False
-        self._key: Literal["unused", "unanswered", "answered"] = "unused"  # the state of the idempotency key
-        self._last_try = False  # whether the latest try began with no time left
+        # Whether a request has been sent with the current idempotency key, and whether its outcome is known.
+        self._key: Literal["unused", "unanswered", "answered"] = "unused"
+        self._last_try = False  # whether the latest acquire began after the wait had run out, and so is the last
         self._granted_at = 0.0
         self._grant: api.Grant | None = None
         self._lease: L | None = None
@@ -120,7 +122,10 @@ class Hold[L: BaseLease]:
         return lease.token
 
     def close(self) -> Job[HighwaterError | None]:
-        """End the lease for its holder now, and release it or leave it to linger. The result is the release's error."""
+        """End the lease for its holder, and release it now, or later if a transaction that presented it is open.
+
+        The job's result is the release's error, if any.
+        """
         healthy = self._lease is not None and not self._lease._is_lost()
         if self._lease:
             self._lease._release()
@@ -158,7 +163,8 @@ class Hold[L: BaseLease]:
                 limit = unused._loss() if unused and unused._is_at_limit() else None
                 if unused and unused._claims.open() or not (await self._discard() or limit):
                     raise failure
-                self._last_try |= bool(limit)  # the next lease would fare no better
+                # Do not acquire again if max_hold ran out before the block began: it would run out again.
+                self._last_try |= bool(limit)
                 failure = limit or failure
                 await self._start_over(failure)
             elif earlier := await settle(self._request.name, self._runtime, self._terms, self._own):
@@ -169,7 +175,8 @@ class Hold[L: BaseLease]:
                 await end_shared(self._own)
             if not self._request.wait:
                 return await self._obtain()
-            # The first try takes no place, because waits for the reserved resource may have taken all places.
+            # A job that replaces a reservation makes its first request without a ticket from places.py, because other
+            # waits for the reserved resource may already fill the process's limit on waits.
             if self._replacing and not failure:
                 with contextlib.suppress(LeaseHeld, LeaseLost):
                     return await self._try(self._left())
@@ -178,7 +185,10 @@ class Hold[L: BaseLease]:
                 return await self._wait_in_process(ticket) or await self._obtain()
 
     async def _wait_in_process(self, ticket: Ticket) -> L | None:
-        """Wait for a place in the cluster's queue until the time is up. Return a lease if a poll is granted first."""
+        """Wait in this process until the ticket may join the cluster's queue, or the time is up, and return None.
+
+        If the ticket has to poll the cluster meanwhile, and a poll is granted, return that lease.
+        """
         while not ticket.placed and self._left():
             if not ticket.polls:
                 await ticket.changed(self._left())
@@ -198,8 +208,9 @@ class Hold[L: BaseLease]:
             try:
                 return await self._try(self._left())
             except (LeaseHeld, TooBusy) as error:
-                # A node drops a waiter that it has not heard from, and reports that like a timeout. If an overload
-                # refused the refreshes, it can also refuse the waiter's return.
+                # Queue again after LeaseHeld if time is left: a node drops a waiter that it has not heard from, and
+                # reports that like a timeout. From then on, also retry after TooBusy, because the overload that got the
+                # waiter dropped can also refuse its return.
                 dropped |= isinstance(error, LeaseHeld)
                 if not dropped or self._left() < PAUSE:
                     raise
@@ -220,7 +231,7 @@ class Hold[L: BaseLease]:
 
     async def _try(self, wait: float, polling: bool = False) -> L:
         """Send one acquire request, and return its lease. Raise LeaseLost if the grant cannot be used."""
-        if self._key == "answered":  # with the same key, the cluster would replay its earlier response
+        if self._key == "answered":  # use a new idempotency key, or the cluster would replay its earlier response
             self._request, self._key = replace(self._request, key=new_key()), "unused"
             self._replacing = None
         request = self._request
@@ -260,7 +271,10 @@ class Hold[L: BaseLease]:
         self._key = "unanswered"
 
     async def _extend(self, grant: api.Grant) -> None:
-        """Renew a new grant if that is due. Its TTL counts from the start of the attempt, so a long wait uses it up."""
+        """Renew a grant before the holder gets it, if a renewal is already due.
+
+        The client counts the TTL from the start of the acquire's attempt, so a long wait uses the TTL up.
+        """
         for _ in range(3):
             if grant.left() > DUE:
                 break
@@ -292,8 +306,8 @@ class Hold[L: BaseLease]:
             return None
         if self._task.cancel():
             await asyncio.wait([self._task])
-        # A repeated request that is granted only now would start a minimum hold in which nobody runs. So would a
-        # waiter that stayed in the queue.
+        # Withdraw an interrupted acquire by repeating it. With min_hold, a repeat that is granted only now would start
+        # a minimum hold in which nobody runs, so repeat only to remove a waiter, whose grant would do the same.
         if self._key == "unanswered" and (self._task.cancelled() or self._runtime.closed):
             if self._has_min_hold and (self._replacing or not self._request.wait):
                 return None

@@ -33,8 +33,8 @@ class BaseLease(ABC):
         """The fencing token to present with every write."""
         self._grant = grant
         self._pid = os.getpid()
-        self._received = False  # whether its block has started
-        self._late = False  # whether the listener knows that its renewal is late
+        self._received = False  # whether the hold's block has started with this lease
+        self._late = False  # whether the listener has been told that this lease's renewal is late
         self._released = False
         self._max_hold = self._limit = math.inf  # _limit is the time at which _max_hold runs out
         self._cause: LeaseLost | None = None

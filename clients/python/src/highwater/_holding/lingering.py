@@ -16,7 +16,7 @@ from .lease import BaseLease, Lease
 from .runtime import Runtime
 from .transaction import Transaction
 
-LIMIT = 60.0  # seconds
+LIMIT = 60.0  # the most seconds for which a lease is kept after its block has ended
 POLL = 0.01
 
 
@@ -107,8 +107,9 @@ class Lingering:
         return any(each.is_shared or is_same and is_inside(each) for each in self.lease._claims.open())
 
 
-_by_name: dict[tuple[int, str], set[Lingering]] = {}  # by process, and by the name of the resource or its pool
-_polled: dict[int, set[Transaction]] = {}  # by process
+# The leases that are kept after their blocks, by process ID and by the name of the resource or its pool.
+_by_name: dict[tuple[int, str], set[Lingering]] = {}
+_polled: dict[int, set[Transaction]] = {}  # the transactions whose end is detected by polling, by process ID
 
 
 def _poll_until_end(transaction: Transaction) -> None:
@@ -137,22 +138,22 @@ def report_losses(runtime: Runtime, lease: BaseLease, transactions: list[Transac
 
 
 def around_caller(name: str, holder: str, targets: Callable[[], list[object]]) -> list[Lingering]:
-    """Return the name's leases that the caller's own transaction keeps. Call it on the caller's thread.
+    """Return the leases on `name` that outlive their blocks because the caller's own transaction is still open.
 
-    Django knows the caller's transaction. Otherwise `targets` identifies it, by returning the connections and sessions
-    that the caller seals through. Without either, only the caller that held the lease matches, and a fenced block later
-    checks that it is in the transaction.
+    Call this on the caller's thread. Django knows the caller's transaction. Otherwise `targets` identifies it, by
+    returning the connections and sessions that the caller seals through. Without either, only the caller that held the
+    lease matches, and a fenced block later checks that it is in the transaction.
     """
     return [each for each in list(_by_name.get((os.getpid(), name), ())) if each.encloses(holder, targets)]
 
 
 async def settle(name: str, runtime: Runtime, key: Hashable = None, own: Collection[Lingering] = ()) -> Lease | None:
-    """Release the name's leases whose transactions have just ended.
+    """Release each lease on `name` that was kept for open transactions, if those have ended.
 
     If a lease in `own` has an equal `key` and is still held, return it for the caller to continue.
     """
     for each in list(_by_name.get((os.getpid(), name), ())):
-        # The lease was removed while an earlier release was awaited.
+        # Skip a lease that was removed while this loop awaited another lease's release.
         if each not in _by_name.get((os.getpid(), name), ()):
             continue
         if release := each.review():

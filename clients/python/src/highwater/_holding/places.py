@@ -1,4 +1,7 @@
-"""Limits how many of a process's waits are at the cluster, where each needs a connection and a write per second."""
+"""Limits how many of a process's waiting acquires are in the cluster's queues at once.
+
+Each such wait needs a connection, and a write per second. A "place" is the permission to be one of them.
+"""
 
 import asyncio
 import contextlib
@@ -11,7 +14,9 @@ from .._system.files import share_of_files
 from .._transport.policy import refresh_interval
 
 PER_NAME = 32
-FILES_PER_PLACE = 12  # a wait has several connections during a failover, and the application needs descriptors too
+# The file descriptors to allow for each wait that is queued at the cluster. A wait has several connections during a
+# failover, and the application needs descriptors too.
+FILES_PER_PLACE = 12
 
 
 def _capacity() -> float:
@@ -19,7 +24,7 @@ def _capacity() -> float:
 
 
 class _Line:
-    """One client's waits for one name."""
+    """One client's waiting acquires for one resource or pool. `placed` counts those that may queue at the cluster."""
 
     def __init__(self) -> None:
         self.placed = 0
@@ -27,7 +32,7 @@ class _Line:
 
 
 class Ticket:
-    """One wait's position in its line. Once the ticket is `placed`, the wait may join the cluster's queue."""
+    """A waiting acquire's position in this process. Once it is `placed`, the acquire may join the cluster's queue."""
 
     def __init__(self, line: _Line) -> None:
         self.placed = False
@@ -38,7 +43,8 @@ class Ticket:
     def polls(self) -> bool:
         """Whether the wait must poll the cluster without queueing.
 
-        The first wait of a name polls when other names have taken all places, because its resource may be free.
+        The first wait for a resource polls while waits for other resources fill the process's limit, because its
+        resource may be free.
         """
         return not self._line.placed and next(iter(self._line.waiting)) is self
 
@@ -59,15 +65,16 @@ class Ticket:
 
 
 class Places:
-    """Gives places to the waits for one name in order of arrival, and to names in turn."""
+    """Decides which waiting acquires may queue at the cluster: resources take turns, and each one's oldest is first."""
 
     def __init__(self) -> None:
         self._taken = 0
         self._lines: dict[Hashable, _Line] = {}
-        self._ready: OrderedDict[_Line, None] = OrderedDict()  # lines whose first wait lacks only a free place
+        # The lines whose first wait may queue at the cluster as soon as the process is below its limit on waits.
+        self._ready: OrderedDict[_Line, None] = OrderedDict()
 
     def poll_interval(self) -> float:
-        """Return the delay between polls. Each poll is a write, so the delay grows with the number of names."""
+        """Return the seconds between polls. Each poll is a write, so the delay grows with the number of resources."""
         return refresh_interval(len(self._ready))
 
     @contextlib.contextmanager
@@ -103,8 +110,8 @@ class Places:
             self._mark(line)
 
     def _mark(self, line: _Line) -> None:
-        # A quarter of the places is kept for names that have none. Otherwise a few long lines would force all other
-        # names to poll.
+        # A quarter of the limit on waits is kept for resources that have no wait at the cluster yet. Otherwise the
+        # waits for a few resources would force all others to poll.
         may_grow = line.placed < PER_NAME and self._taken < 0.75 * _capacity()
         if line.waiting and (may_grow or not line.placed):
             self._ready[line] = None
@@ -116,5 +123,5 @@ _by_process: dict[int, Places] = {}
 
 
 def of_process() -> Places:
-    """Return this process's places. All clients share them, because they share the limit on file descriptors."""
+    """Return this process's limiter of waits. All clients share it, as they share the limit on file descriptors."""
     return _by_process.setdefault(os.getpid(), Places())

@@ -10,7 +10,7 @@ from . import seal_attempt
 from .lease import BaseLease
 
 PATH = "/.highwater/fence/seal"
-TIMEOUT = 60.0  # the proxy responds after older requests have drained
+TIMEOUT = 60.0  # seconds; long, because the proxy responds to a seal only after older requests have finished
 
 
 def seal_url(target: str) -> SplitResult:

@@ -12,7 +12,7 @@ from .._transport import api
 from .._transport.failover import MAX_ATTEMPT, Sender
 from .lease import MARGIN, BaseLease
 
-TICK = 0.05  # the clock is polled because a sleep does not count system suspend
+TICK = 0.05  # seconds between readings of the clock, which is polled because a sleep does not count system suspend
 DUE = 3 / 4  # a lease is renewed when this much of its TTL is left
 NEARLY_DUE = 7 / 8  # a lease with this much of its TTL left is renewed early if it can share a request
 LATE = 1 / 2  # the listener is told of a late renewal when this much of the TTL is left
@@ -35,13 +35,13 @@ class Renewer:
         self._leases.add(lease)
 
     def lose(self, token: int, cause: LeaseLost) -> None:
-        """Report a loss without waiting for the next renewal."""
+        """Mark the lease with this token as lost now, without waiting for its next renewal."""
         for lease in self._leases:
             if lease.token == token:
                 lease._lose(cause)
 
     async def close(self) -> None:
-        """Stop renewing, and tell the holders."""
+        """Stop renewing, and mark every lease as lost."""
         self._review()
         while self._leases:
             lease = self._leases.pop()
@@ -91,7 +91,7 @@ class Renewer:
 
     async def _renew(self, leases: list[BaseLease]) -> None:
         grants = [lease._grant for lease in leases]
-        # The call lasts as long as it can still save a lease, but no longer than the shortest TTL allows.
+        # Retry the renewal for as long as it can still save a lease, but no longer than the shortest TTL allows.
         pace = min((DUE - MARGIN) * min(grant.ttl for grant in grants), MAX_ATTEMPT)
         timeout = min(max(TICK, *map(_usable, grants)), pace)
         try:

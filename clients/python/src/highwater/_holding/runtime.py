@@ -25,7 +25,7 @@ class Runtime:
         self.releases = Batcher[None](cluster, api.release)
         self.places = places.of_process()
         self.closed = False
-        self.is_abandoned = False  # its client has been garbage collected
+        self.is_abandoned = False  # whether the client that owns this runtime has been garbage collected
         self._calls: dict[asyncio.Task[Any], Cleanup | None] = {}
 
     @contextmanager

@@ -3,7 +3,7 @@
 The seal runs on the caller's thread, because a connection can belong to a thread. The background thread watches it.
 """
 
-import _socket  # gevent and eventlet do not patch it
+import _socket  # the C module, which gevent and eventlet do not patch
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import AbstractAsyncContextManager, closing, contextmanager, nullcontext, suppress
@@ -13,9 +13,11 @@ from .._errors import ClientClosed, HighwaterError, Unavailable
 from .._system import background
 from .._system.native import now
 
-SHORTEST = 5.0  # seconds; a guard takes 2 to evict, and 3 to report that it is busy
+# The shortest time limit of a seal, in seconds. A guard takes 2 s to evict, and 3 s to report that it is busy.
+SHORTEST = 5.0
 LONGEST = 60.0
-GRACE = 1.0  # the time for a driver to cancel its statement, which keeps the connection usable
+# The seconds that a cancelled seal's driver gets to cancel its statement, which keeps the connection usable.
+GRACE = 1.0
 _POLL = 0.1
 
 _current: ContextVar[Attempt | None] = ContextVar("highwater seal", default=None)
@@ -27,12 +29,14 @@ class Attempt:
         task: asyncio.Task[object] | None,
     ) -> None:
         self.is_final = False  # whether a failure must reach the application instead of being retried
-        self.is_empty_block = False  # the seal is a fenced block, which is entered and left at once
+        self.is_empty_block = False  # whether the seal is a fenced block, which is entered and left at once
         self._resource, self._limit, self._deadline = resource, limit, now() + limit
         self._release, self._is_closed = release, is_closed
         self._task, self._cancellations = task, task.cancelling() if task else 0
-        self._sockets: dict[object, int] = {}  # duplicated descriptors; the thread that removes one closes it
-        self._end: dict[str, HighwaterError | None] = {}  # the first thread to set "error" decides the outcome
+        # Duplicates of the seal's socket descriptors. The thread that removes a descriptor must close it.
+        self._sockets: dict[object, int] = {}
+        # The seal's outcome, under the key "error". The first thread to set the key decides the outcome.
+        self._end: dict[str, HighwaterError | None] = {}
         self._cancel: Callable[[], object] = lambda: None
 
     @contextmanager
@@ -50,7 +54,7 @@ class Attempt:
                 raise cause from error
             raise
         except BaseException:
-            self._disconnect()  # the seal may still be running on another thread
+            self._disconnect()  # shut the sockets down, because the seal may still be running on another thread
             raise
         finally:
             _current.reset(token)
@@ -62,7 +66,7 @@ class Attempt:
     def cancelling(self) -> AbstractAsyncContextManager[object]:
         """Return a context that cancels an asynchronous seal at the time limit. Enter it inside `running`."""
         def cancel() -> None:
-            with suppress(RuntimeError):  # the seal has just ended
+            with suppress(RuntimeError):  # raised if the seal has just ended, and needs no cancelling
                 timeout.reschedule(0)
 
         if not self._task:
@@ -89,7 +93,7 @@ class Attempt:
         if self._end.setdefault("error", error) is error:
             self._release()
             self._disconnect()
-            with suppress(RuntimeError):  # the caller's loop is closed
+            with suppress(RuntimeError):  # raised if the caller's event loop is closed
                 self._cancel()
 
     def _disconnect(self) -> None:
@@ -110,7 +114,7 @@ def _running() -> Attempt | None:
 
 @contextmanager
 def using(find_socket: Callable[[], int | None]) -> Iterator[None]:
-    """Let a seal that runs out of time shut a socket down. Outside a seal, do nothing."""
+    """During the block, shut the socket down if the running seal runs out of time. Outside a seal, do nothing."""
     attempt, key = _running(), object()
     if attempt and (error := attempt._end.get("error")):
         raise Unavailable(str(error))
@@ -125,7 +129,7 @@ def using(find_socket: Callable[[], int | None]) -> Iterator[None]:
 
 
 def extend(limit: float) -> None:
-    """Give the running attempt at least this many seconds in all."""
+    """Raise the time limit of the running seal, if any, to at least `limit` seconds from its start."""
     if (attempt := _running()) and limit > attempt._limit:
         attempt._deadline += limit - attempt._limit
         attempt._limit = limit
@@ -141,6 +145,6 @@ def is_empty_block() -> bool:
 
 
 def dropped_work() -> None:
-    """Record that a failure has rolled back the application's transaction. A retry would hide that."""
+    """Prevent a retry of the running seal, which would hide that it has rolled back the application's transaction."""
     if attempt := _running():
         attempt.is_final = True

@@ -14,10 +14,10 @@ from weakref import WeakSet
 
 from .._system.background import Caller, Job, is_current_thread
 
-# A fate is a transaction's outcome. It is empty while the transaction is open, and "decided" if the application knows
-# how the transaction ended.
+# A transaction's outcome: empty while it is open, "decided" if the application knows how it ended, "closed" if its
+# connection was closed without a commit, and "unknown" if the driver does not show whether it committed.
 Fate = Literal["", "decided", "closed", "unknown"]
-Wait = Callable[[Job[None]], object]  # how a blocking method of a library waits
+Wait = Callable[[Job[None]], object]  # blocks until a job that releases leases has finished
 _LOSSES = {
     "closed": "were lost: their session or connection was closed without a commit",
     "unknown": "may be lost: their connection was closed, and its driver does not show whether it had committed",
@@ -45,15 +45,17 @@ class Transaction:
         # Reports whether the caller is inside the transaction, or returns None if that is unknown.
         self.is_current: Callable[[], bool | None] = lambda: None
         self.on_end: dict[object, Callable[[], object]] = {}
-        self.kept: set[Callable[[], asyncio.Task[None] | None]] = set()  # each starts the release of a kept lease
-        self._fate: dict[str, Fate] = {}  # the first thread to set "fate" decides the outcome
+        # A callback for each lease that outlives its hold for this transaction. Each starts its lease's release.
+        self.kept: set[Callable[[], asyncio.Task[None] | None]] = set()
+        # The transaction's outcome, under the key "fate". The first thread to set the key decides the outcome.
+        self._fate: dict[str, Fate] = {}
         self._pid = os.getpid()
 
     def is_open(self) -> bool:
         if not self._fate:
             try:
                 fate = self._poll()
-            except Exception:  # drivers raise once they are closed
+            except Exception:  # a driver raises if its connection is closed
                 fate = "unknown"
             if fate:
                 self.end(fate)
@@ -75,7 +77,7 @@ class Transaction:
         return Job(release()) if is_due else None
 
     def wait_for_releases(self) -> None:
-        """If the transaction has ended, wait until the leases that it kept are released."""
+        """If the transaction has ended, wait for the release of the leases whose holds had ended while it was open."""
         # The garbage collector can close a connection on the background thread, which must not wait.
         if (job := self._release()) and not is_current_thread():
             self._wait(job)
@@ -105,10 +107,11 @@ class Transaction:
         return self
 
     def intercepted(self, method: Callable[..., Any], fate: Fate) -> Callable[..., Any]:
-        """Wrap a method so that, if it ends the transaction, the kept leases are released before it returns."""
+        """Wrap a method so that, if it ends the transaction, it waits for the releases that were postponed for it."""
         @contextmanager
         def ending() -> Iterator[None]:
-            if fate in _LOSSES and self.is_open():  # after the method has run, the loss would look like a rollback
+            # Record a close without a commit now: after the method has run, it would look like a rollback.
+            if fate in _LOSSES and self.is_open():
                 self.end(fate)
             try:
                 yield
@@ -137,7 +140,7 @@ def _restore(attributes: dict[str, Any], name: str, previous: object) -> None:
 class Claims:
     """Records where a token has been presented. A hold that continues an earlier hold's lease shares its claims."""
 
-    # The transactions that are open, or whose loss has not been reported.
+    # The transactions that presented the token and are still open, or whose lost writes have not been reported.
     transactions: list[Transaction] = field(default_factory=list)
     inherited: list[Transaction] = field(default_factory=list)  # the transactions that were open when this hold began
     # The lease's last commit in each database. On PostgreSQL, the value is the transaction's ID.
@@ -151,7 +154,7 @@ class Claims:
     def add(self, transaction: Transaction) -> None:
         for each in self.transactions[:]:
             if not each.is_open() and not each.loss(""):
-                with suppress(ValueError):  # another thread was faster
+                with suppress(ValueError):  # another thread has already removed the transaction
                     self.transactions.remove(each)
         if transaction not in self.transactions:
             self.transactions.append(transaction)

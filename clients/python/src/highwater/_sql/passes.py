@@ -1,12 +1,14 @@
-"""The scopes that have lately passed the check for lost triggers on MariaDB and MySQL.
+"""Remembers for which resources the guard's triggers were recently found intact, on MariaDB and MySQL.
 
-A scope is the beginning of a resource's name that decides which tables it belongs to. The guard chooses its length.
+Results are kept by scope: the prefix of a resource's name that decides which tables the resource belongs to. The guard
+chooses the prefix's length.
 """
 
 import time
 
-_LASTS = 5.0  # seconds
-_passed_at: dict[tuple[object, bytes], float] = {}  # by database and scope
+_LASTS = 5.0  # the seconds for which a successful check of the triggers is not repeated
+# When the triggers were last found intact, by database and by prefix of the resource's name.
+_passed_at: dict[tuple[object, bytes], float] = {}
 
 
 def cover(database: object, name: bytes) -> bool:
@@ -16,7 +18,7 @@ def cover(database: object, name: bytes) -> bool:
 
 def add(database: object, scope: bytes) -> None:
     now = time.monotonic()
-    for key, at in _passed_at.copy().items():  # other threads change the dictionary
+    for key, at in _passed_at.copy().items():  # a copy, because other threads change the dictionary
         if now - at >= _LASTS:
             _passed_at.pop(key, None)
     _passed_at[database, scope] = now

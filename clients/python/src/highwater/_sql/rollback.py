@@ -41,7 +41,8 @@ async def may_be_pending(block: Block, guard: Guard, failure: BaseException) -> 
     driver, code = guard.origin.driver, drivers.code(failure)
     if drivers.is_disconnected(driver, failure) or drivers.was_closed(driver) or is_idle(driver):
         return False
-    if isinstance(guard, PostgreSQL):  # the server's error has aborted the transaction, which its owner must end
+    # On PostgreSQL, a server's error aborts the transaction. If the application owns it, the application must end it.
+    if isinstance(guard, PostgreSQL):
         return not (code and guard.origin.joined)
     if code != "1305" and "no such savepoint" not in str(failure):
         return True

@@ -26,8 +26,8 @@ class Suspension:
             self._sqlite(forget_marks)
 
     def ran(self, sql: str) -> None:
-        """Call this after each of the test's statements."""
-        if self._is_maintenance and sql.upper().startswith("SET "):  # on MariaDB, SET ends maintenance
+        """Suspend the guard again if the statement has ended the suspension. Call this after each test statement."""
+        if self._is_maintenance and sql.upper().startswith("SET "):  # on MariaDB, SET ends the guard's maintenance mode
             self._run(_MAINTAIN)
 
     def _postgresql(self, forget_marks: bool) -> None:
@@ -38,7 +38,8 @@ class Suspension:
             run("ALTER TABLE fence.high_water DISABLE TRIGGER fence_never_lower")
             run("DELETE FROM fence.high_water")
             run("ALTER TABLE fence.high_water ENABLE ALWAYS TRIGGER fence_never_lower")
-        # The row is what fence.maintenance would add, so the migration need not name a maintainer for the tests' sake.
+        # Insert the row that fence.maintenance would add. Calling that function instead would require the guard's
+        # migration to name a maintainer role only for the tests.
         if run(f"""
             INSERT INTO fence.maintenance_log (xid, at, role, reason, tables)
             SELECT pg_current_xact_id(), now(), current_user, '{_REASON}', ARRAY(SELECT root::oid FROM fence.protected)
@@ -48,7 +49,7 @@ class Suspension:
             )
 
     def _mysql(self) -> None:
-        """The guard's tables belong to the whole server, so this uses ordinary maintenance and leaves the marks."""
+        """Suspend the guard with fence.maintenance. Keep the marks, because their table belongs to the whole server."""
         if self._run("SHOW TRIGGERS WHERE left(`Trigger`, 5) = 'fence'"):
             self._run(_MAINTAIN)
             self._is_maintenance, self.end = True, lambda: self._run("SELECT NULL INTO @fence_maintenance")

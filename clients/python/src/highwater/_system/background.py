@@ -23,13 +23,16 @@ class _Loop(asyncio.SelectorEventLoop):
         return native.now()
 
 
-_loops: dict[int, _Loop] = {}  # by process ID: the thread does not survive a fork
-_tasks: set[asyncio.Task[Any]] = set()  # a loop references its tasks only weakly
+_loops: dict[int, _Loop] = {}  # the background thread's event loop, by process ID: threads do not survive a fork
+_tasks: set[asyncio.Task[Any]] = set()  # keeps running tasks alive, because a loop references them only weakly
 _probe: ContextVar[None] = ContextVar("highwater caller")
 
 
 def loop() -> _Loop:
-    """Return this process's loop, starting it on first use. Takes no lock, since a fork could copy it held."""
+    """Return this process's background loop, starting it on first use.
+
+    This takes no lock, because a fork could copy the lock while it is held.
+    """
     pid = os.getpid()
     if pid not in _loops:
         new = _Loop()
@@ -45,7 +48,7 @@ def is_current_thread() -> bool:
 
 
 class Caller:
-    """The running task, thread or greenlet, or the job of a pool that copies contexts. Each has its own context.
+    """Identifies the task, thread, greenlet or pool job that creates this object, by its contextvars context.
 
     Context variables cannot identify a caller, because copies of a context inherit them. But the token of a ContextVar
     can be reset only in the context that created it.
@@ -57,7 +60,7 @@ class Caller:
     def is_current(self) -> bool:
         try:
             _probe.reset(self._token)
-        except (ValueError, RuntimeError):  # RuntimeError if the owning context is in this method too
+        except (ValueError, RuntimeError):  # RuntimeError if the token's own context has just reset it
             return False
         self._token = _probe.set(None)
         return True
@@ -73,7 +76,7 @@ def complete[T](work: Coroutine[Any, Any, T]) -> T:
 
 
 def spawn[T](work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-    """Start work from the background thread."""
+    """Run a coroutine as a task of the background loop, and return the task. Call this on the background thread."""
     task = asyncio.create_task(work)
     _tasks.add(task)
     task.add_done_callback(_tasks.discard)
@@ -81,7 +84,10 @@ def spawn[T](work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
 
 
 class Job[T]:
-    """Work started from any thread. Unlike a concurrent.futures.Future, it shares no patched lock with the caller."""
+    """A coroutine that runs on the background thread, and that any thread can start and wait for.
+
+    Unlike a concurrent.futures.Future, it shares no lock with the caller, whose locks gevent or eventlet may patch.
+    """
 
     def __init__(self, work: Coroutine[Any, Any, T]) -> None:
         self._done = native.Event()
@@ -93,7 +99,7 @@ class Job[T]:
 
     def _finish(self, task: asyncio.Task[T]) -> None:
         if not task.cancelled():
-            task.exception()  # otherwise asyncio logs the exception if the caller has left
+            task.exception()  # retrieve the exception, which asyncio would log if the caller has stopped waiting
         self._done.set()
 
     def result(self) -> T:
@@ -128,7 +134,7 @@ class Job[T]:
         caller, done = asyncio.get_running_loop(), asyncio.Event()
 
         def wake() -> None:
-            with contextlib.suppress(RuntimeError):  # the caller's loop is closed
+            with contextlib.suppress(RuntimeError):  # raised if the caller's event loop is closed
                 caller.call_soon_threadsafe(done.set)
 
         with self._done.calling(wake):

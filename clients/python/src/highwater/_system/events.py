@@ -89,12 +89,12 @@ class Events:
         self._reports.append((level, message))
         if not background.is_current_thread():
             self.log_reports()
-        elif not greenlets.library():  # otherwise the client's next call logs the message
-            with contextlib.suppress(RuntimeError):  # no thread can start now
+        elif not greenlets.library():  # with greenlets, the client's next call logs the message
+            with contextlib.suppress(RuntimeError):  # raised if no thread can start now
                 native.start_thread(self.log_reports)
 
     def log_reports(self) -> None:
-        with contextlib.suppress(IndexError):  # another thread was faster
+        with contextlib.suppress(IndexError):  # another thread has taken the last message
             while self._reports:
                 level, message = self._reports.popleft()
                 log.log(level, "%s", message)
@@ -113,7 +113,7 @@ class Events:
                 event, dropped, self._dropped = self._queue.popleft(), self._dropped, 0
             try:
                 listener(replace(event, dropped=dropped))
-            except BaseException:  # SystemExit would end only this thread
+            except BaseException:  # also SystemExit, which would end only this thread instead of the process
                 if not self._failed:
                     self._failed = True
                     self.postpone(f"the listener failed (reported once): {traceback.format_exc()}")

@@ -25,7 +25,8 @@ class _Dispatcher:
         self.waiters = 0
         self._pid = os.getpid()
         self._reader, self._writer = socket.socketpair()
-        self._reader.settimeout(1)  # a forked child can take a byte before it stops
+        # Time out in case a wake-up is lost: this greenlet's copy in a forked child can read the byte before it stops.
+        self._reader.settimeout(1)
         self._writer.setblocking(False)
         self._ready: deque[Any] = deque()
         self._greenlet = package.spawn(self._run)

@@ -46,7 +46,7 @@ def selector() -> selectors.BaseSelector:
     if not hasattr(_select, "poll"):
         return selectors.SelectSelector()
 
-    class Poll(selectors._PollLikeSelector):  # eventlet deletes PollSelector
+    class Poll(selectors._PollLikeSelector):  # defined here, because eventlet deletes PollSelector
         _selector_cls, _EVENT_READ, _EVENT_WRITE = _select.poll, _select.POLLIN, _select.POLLOUT
 
     return Poll()

@@ -11,7 +11,7 @@ from .api import Grant, batches
 from .failover import Sender
 from .http import Request
 
-MAX_ALONE = 16  # requests in progress, beyond which operations are batched
+MAX_ALONE = 16  # from this many requests in progress, further renewals or releases are batched
 MAX_DELAY = 0.25  # how long a batch waits for a request in progress to finish
 
 
@@ -76,6 +76,6 @@ class Batcher[T]:
 
         task = spawn(self._send([each.grant for each in batch], batch[0].timeout))
         task.add_done_callback(finish)
-        # The request ends when all of its callers have left.
+        # Cancel the batch's request once none of its callers is waiting for it.
         callers = asyncio.gather(*(each.result for each in batch), return_exceptions=True)
         callers.add_done_callback(lambda _: task.cancel())

@@ -8,10 +8,11 @@ from typing import Protocol, cast
 
 import h11
 
-MAX_HEAD = 100 * 1024  # bytes of a response's headers
-MAX_DECODED = 16 << 20  # bytes of a compressed body
+MAX_HEAD = 100 * 1024  # the limit on a response's headers, in bytes
+MAX_DECODED = 16 << 20  # the limit on a response's body after decompression, in bytes
 
-# One thread reads, and h11 copies the data. Without a buffer, asyncio allocates 256 KiB for every read.
+# All connections read into this buffer, which is safe because only one thread reads, and h11 copies the data. Without a
+# buffer, asyncio allocates 256 KiB for every read.
 _buffer = memoryview(bytearray(65536))
 _END = h11.EndOfMessage()  # h11's events are immutable, so all requests share this object
 

@@ -54,7 +54,7 @@ def _alternating(addresses: list[Any]) -> list[Any]:
 def _abandon(task: asyncio.Task[None], candidate: socket.socket) -> None:
     def close(_: object) -> None:
         if not task.cancelled():
-            task.exception()  # otherwise asyncio logs the exception
+            task.exception()  # retrieve the exception, which asyncio would otherwise log
         candidate.close()
 
     task.cancel()

@@ -19,12 +19,14 @@ from .pacer import Pacer
 from .policy import MIN_DELAY, Plan, Schedule, refresh_interval
 from .pool import Pool
 
-PLACES = 32  # calls in progress per lane
-PLACES_WHILE_SLOW = 128  # a slow disk commits many writes in the same time as a few
-WAIT_SLOT = 0.2  # how long a wait keeps its place in the lane, which spreads out a burst of waits
-MAX_ATTEMPT = 16.0  # longer than a node takes to report an unknown outcome
-MAX_WAIT_ATTEMPT = 75.0  # longer than a node holds a waiting request
-MAX_OPEN_WAITING = 4  # attempts per wait
+PLACES = 32  # the most calls in progress per lane, which is a queue for one kind of call
+# The most calls per lane while the cluster is slow. A slow disk commits many writes in the same time as a few.
+PLACES_WHILE_SLOW = 128
+# The seconds for which a waiting acquire counts toward its lane's limit, which spreads out a burst of waits.
+WAIT_SLOT = 0.2
+MAX_ATTEMPT = 16.0  # an attempt's time limit in seconds; longer than a node takes to report an unknown outcome
+MAX_WAIT_ATTEMPT = 75.0  # the time limit of a waiting acquire's attempt; longer than a node keeps it open
+MAX_OPEN_WAITING = 4  # the most attempts that one waiting acquire has open at once
 MAX_LINGERING = 128  # the most attempts that stay open after their waits were granted, at nodes that do not respond
 REFRESH_GRACE = 5.0
 
@@ -35,7 +37,7 @@ class Sender(Protocol):
     async def send[T](
         self, request: Request[T], timeout: float, polling: bool = False, on_start: Callable[[], None] | None = None,
     ) -> T:
-        """Retry until the cluster decides, or for the request's wait plus timeout.
+        """Send a request, retry it until the cluster decides or its wait plus `timeout` is up, and return the result.
 
         Calls that are `polling` queue apart from others. `on_start` is called before the first attempt, if any.
         """
@@ -48,9 +50,11 @@ class Cluster:
 
     def __init__(self, endpoints: list[Pool], events: Events) -> None:
         self.endpoints = endpoints
-        self.routes: list[Pool] = []  # one for each address of each endpoint; the policy calls these endpoints
+        # A connection pool for each address of each endpoint; policy.py calls each of these an endpoint.
+        self.routes: list[Pool] = []
         self.events = events
-        self.health = Health(len(endpoints), random.Random().random)  # workers may all seed the global generator alike
+        # The client has its own random generator, because workers may all seed the global generator alike.
+        self.health = Health(len(endpoints), random.Random().random)
         self.waits = 0
         self.max_places = share_of_files(16)
         self.pacer = Pacer()
@@ -99,7 +103,7 @@ class Cluster:
         return self.routes[plan.endpoint % len(self.routes)]
 
     def _lane(self, request: Request[Any]) -> Lane:
-        """Return the lane in which the request queues.
+        """Return the lane, or queue, that limits how many requests of this kind are in progress.
 
         Renewals and releases need no limit, because batching keeps them few. A withdrawal repeats an acquire, so it is
         not batched, and has a limited lane of its own.
@@ -118,7 +122,7 @@ class Cluster:
         await asyncio.gather(*(pool.close() for pool in self.endpoints))
 
     def linger(self, attempt: Attempt[Any]) -> None:
-        """Leave an attempt of a granted wait open, because a node abandons the grant of a waiter that disconnects."""
+        """Keep another attempt of a granted acquire open, because a node abandons a grant if its waiter disconnects."""
         self._lingering[attempt] = asyncio.get_running_loop().call_later(MAX_WAIT_ATTEMPT, self.drop, attempt)
         if len(self._lingering) > MAX_LINGERING:
             self.drop(next(iter(self._lingering)))
@@ -129,7 +133,10 @@ class Cluster:
             attempt.cancel()
 
     def identify(self, endpoint: Pool, cluster: bytes) -> None:
-        """Warn once about each pair of clusters. A recovery or rebuild also changes the ID, so it is no error."""
+        """Record the cluster ID that an endpoint reported, and warn once about each pair of different IDs.
+
+        A difference is no error, because a recovery or rebuild also changes the ID.
+        """
         if not cluster or self._ids.get(endpoint) == cluster:
             return
         self._ids[endpoint] = cluster
@@ -151,7 +158,7 @@ class _Call[T]:
     ) -> None:
         self.on_start = on_start
         self.started = False
-        self.has_turn = False  # the pacer has allowed a wait's next attempt
+        self.has_turn = False  # whether the pacer has allowed the next attempt of this waiting acquire
         self.cluster = cluster
         self.lane = lane
         self.request = request
@@ -214,7 +221,10 @@ class _Call[T]:
         raise self.explain()
 
     def lacks_files(self) -> bool:
-        """Report whether a hedge must wait, to leave file descriptors for renewals. Waits have their own share."""
+        """Report whether a hedge must wait, to leave file descriptors for renewals.
+
+        Renewals and waiting acquires are exempt. The latter have their own share of the descriptors.
+        """
         limited = bool(self.open) and self.request.kind not in ("renewal", "wait")
         return limited and self.lane.attempts >= 3 * self.cluster.max_places
 
@@ -244,7 +254,8 @@ class _Call[T]:
         if plan.retry:
             cluster.events.emit(ClientEvent("retry", pool.base, cause=None if plan.hedge else copy.copy(self.latest)))
         if self.request.kind == "wait" and len(self.open) >= MAX_OPEN_WAITING:
-            list(self.open)[1].time_out()  # the oldest stays open, in case the cluster is only slow
+            # End the second oldest attempt. The oldest stays open, in case the cluster is only slow.
+            list(self.open)[1].time_out()
         self.open[Attempt(pool, self.request, self.max_wait(plan), self.finished)] = plan
         self.lane.attempts += 1
 

@@ -5,10 +5,11 @@ from collections.abc import Callable
 from typing import Self
 
 SLOW_RESPONSE = 0.25  # the latency from which a response counts as slow
-FULL_BUDGET = 10  # how many retries and hedges can be in vain before they are throttled
-MEMORY = 30.0  # how long the latency and the budget are kept without an update
-PROBE_INTERVAL = 0.5  # how often a write is sent although it seems hopeless, to notice a recovery
-STALE_AFTER = 4.0  # how long an idle client still refuses writes because of its last sample
+FULL_BUDGET = 10  # the retry budget: how many retries and hedges of failed calls are allowed before throttling
+MEMORY = 30.0  # the seconds for which the measured latency and the used retry budget are kept without an update
+# The seconds between writes that are sent although they will probably time out, to notice a recovery.
+PROBE_INTERVAL = 0.5
+STALE_AFTER = 4.0  # the seconds for which an idle client still refuses writes because its last response was slow
 
 
 class Health:
@@ -18,7 +19,8 @@ class Health:
     """
 
     def __init__(self, endpoints: int, random: Callable[[], float]) -> None:
-        # The endpoints that the user gave come first. The others are further addresses, perhaps of one load balancer.
+        # The number of endpoints that the user listed, which come first. Any further endpoints are other addresses of
+        # their names, perhaps of one load balancer.
         self.listed = endpoints
         self.endpoints = endpoints
         self.random = random
@@ -29,14 +31,15 @@ class Health:
         self.sustained = 0.0
         self.budget = FULL_BUDGET
         self._last_write = 0.0  # when an attempt of a write last began
-        # When a hopeless write last began. It is reset once that write or a later call is settled.
+        # When a write with less time left than `sustained` last began, to probe for a recovery. It is reset once that
+        # write or a later call is settled.
         self._last_probe = -math.inf
         self._slow_since = math.inf  # when the current run of slow responses began or was rechecked
         self._sampled = 0.0
         self._charged = 0.0
 
     def current(self, now: float) -> Self:
-        """Forget what is outdated."""
+        """Forget the latency and refill the retry budget if they have not been updated for MEMORY, and return self."""
         if now >= self._sampled + MEMORY:
             self.latency, self.sustained, self._slow_since = 0, 0, math.inf
         if now >= self._charged + MEMORY:
@@ -63,16 +66,17 @@ class Health:
         return left >= self.sustained or now - self._last_probe >= PROBE_INTERVAL
 
     def wrote(self, now: float, hopeless: bool) -> None:
-        """Record an attempt of a write.
+        """Record that an attempt of a write begins. It is `hopeless` if it has less time left than responses take.
 
-        Only a hopeless write counts as a probe, because any other write may be slow just because it is large.
+        Only a hopeless write counts as a probe for a recovery, because any other write may be slow just because it is
+        large.
         """
         self._last_write = now
         if hopeless:
             self._last_probe = now
 
     def recheck(self, now: float) -> bool:
-        """Report whether it is time for one call to hedge regardless of the latency: only its endpoint may be slow."""
+        """Report whether one call should hedge early despite the high latency, in case only its endpoint is slow."""
         if due := now >= self._slow_since + MEMORY:
             self._slow_since = now
         return due

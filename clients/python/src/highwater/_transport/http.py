@@ -13,11 +13,12 @@ from .connection import Connection, Response
 from .policy import Kind, Outcome, Verdict
 from .pool import Pool
 
-MAX_WAIT = 86400  # the API's limit; each attempt restarts it, so an unlimited wait keeps its position
+# The API's longest wait, in seconds. Each attempt restarts it, so an unlimited wait keeps its queue position.
+MAX_WAIT = 86400
 MAX_RETRY_AFTER = 86400
 
-# These refusals take every earlier attempt into account. A node can send other refusals before it has looked up the
-# idempotency key.
+# The error codes that settle a call, because the node has taken every earlier attempt into account. A node can send
+# other refusals before it has looked up the idempotency key.
 DECIDED = {
     "lease-held", "lease-lost", "not-held", "session-lost", "sequence-exists", "sequence-frozen",
     "idempotency-mismatch",
@@ -37,7 +38,7 @@ class Request[T]:
     wait: float = 0
     name: str = ""  # the name of the resource or sequence, for messages
     began: float = field(default_factory=now)
-    queues: bool = False  # whether the node is asked to wait; otherwise the wait only outlasts an outage
+    queues: bool = False  # whether the node is asked to wait; otherwise `wait` only prolongs the client's retries
 
     def content(self, max_wait: float = MAX_WAIT) -> bytes:
         """Encode the body, asking for what is left of the wait."""
@@ -63,7 +64,7 @@ class Attempt[T]:
     def __init__(
         self, pool: Pool, request: Request[T], max_wait: float, on_done: Callable[[Attempt[T]], None],
     ) -> None:
-        self.cluster = b""  # the ID that the response names, if any
+        self.cluster = b""  # the cluster ID in the response, if any
         self.sent = False  # whether any of the request may have left this process
         self.pool = pool
         self._max_wait = max_wait
@@ -117,14 +118,14 @@ class Attempt[T]:
         if code in DECIDED:
             return Failure("decided", error=error)
         if code == "unauthenticated" and self.pool.api_key.path:
-            self.pool.api_key.expire()  # the file may have been replaced
+            self.pool.api_key.expire()  # read the key's file again, because it may have been replaced
             return Failure("key-refused", error=error)
         if code == "unauthenticated":
             return Failure("key-unknown", error=error)
         if code == "forbidden":
             return Failure("denied", error=error)
         if code == "outcome-unknown" or unavailable and problem.get("applied") != "no":
-            # Retry-After does not count: the node has lost its leader, and holds the next attempt until a leader is
+            # Ignore Retry-After: the node has lost its leader, and itself delays the next attempt until a leader is
             # elected.
             return Failure("unknown", error=error)
         outcome: Outcome = "busy" if code == "too-busy" else "unavailable" if unavailable else "rejected"
@@ -158,7 +159,7 @@ def retry_after(response: Response) -> float:
 
 
 def _unix_time(date: bytes) -> float:
-    """Return 0 for an invalid date."""
+    """Return an HTTP date as Unix time, or 0 if the date is invalid."""
     try:
         fields = parsedate_tz(date.decode())
         return float(mktime_tz(fields)) if fields else 0

@@ -30,10 +30,11 @@ class Key:
         self.path: Path | None = None
         if api_key_file:
             try:
-                self.path = Path(api_key_file).absolute()  # not resolved: Kubernetes redirects a symbolic link
+                # Symbolic links are not resolved, because Kubernetes replaces the file by redirecting a link.
+                self.path = Path(api_key_file).absolute()
                 self._value = _read(self.path)
             except (OSError, TypeError, ValueError) as error:
-                # The path is left out, in case it is the key itself.
+                # The error omits the path, in case the user has passed the API key itself as the path.
                 reason = error.strerror if isinstance(error, OSError) else error
                 raise BadRequest(f"{field} must name a file with an API key or a token: {reason}") from None
             return
@@ -48,7 +49,7 @@ class Key:
         if self.path and (read_at is None or not 0 <= now() - read_at < MAX_AGE):
             self._read_at = now()
             with contextlib.suppress(OSError, ValueError):
-                if self.path.is_file():  # a pipe would block
+                if self.path.is_file():  # read only a regular file, because a pipe would block
                     self._value = _read(self.path)
         return self._value
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Hashable
 
 
 class Lane:
-    """Gives places to calls in order of arrival. The number of places can change."""
+    """Limits how many calls are in progress, and admits the others in order of arrival. The limit can change."""
 
     def __init__(self, places: Callable[[], float]) -> None:
         self.attempts = 0  # the number of attempts that the lane's calls have open
@@ -15,7 +15,7 @@ class Lane:
         self._queue: OrderedDict[Hashable, asyncio.Future[None]] = OrderedDict()
 
     async def enter(self, call: Hashable, timeout: float) -> float:
-        """Wait for a place, and return how long that took, or `timeout`. Always call leave afterwards."""
+        """Wait until the call is admitted, and return the time taken, or `timeout`. Always call leave later."""
         if not self._queue and len(self._active) < self._places():
             self._active.add(call)
             return 0
@@ -25,7 +25,7 @@ class Lane:
         return loop.time() - began if placed else timeout
 
     def leave(self, call: Hashable) -> None:
-        """Give up the call's place, or its position in the queue. Calling this twice is harmless."""
+        """Remove a call, whether it was admitted or is still queued. Calling this twice is harmless."""
         self._active.discard(call)
         self._queue.pop(call, None)
         while self._queue and len(self._active) < self._places():

@@ -1,4 +1,4 @@
-"""Keeps the attempts of many waits from delaying renewals, or each other until they are hedged."""
+"""Paces the attempts of many waiting acquires, which would otherwise delay renewals and cause needless hedges."""
 
 import asyncio
 from collections import OrderedDict
@@ -19,7 +19,7 @@ class Pacer:
         self._fresh: OrderedDict[Callable[[], None], None] = OrderedDict()
 
     def enter(self, start: Callable[[], None], continuing: bool) -> None:
-        """Call `start` now or in a later turn. Entering again keeps the position."""
+        """Call `start` now or in a later turn of the event loop. A queued `start` keeps its position."""
         (self._continuing if continuing else self._fresh)[start] = None
         self._admit()
 

@@ -12,13 +12,14 @@ from .health import Health
 
 # The usual time after which a silent attempt is hedged: it stays open while another attempt goes to the next endpoint.
 HEDGE_DELAY = 0.5
-MIN_DELAY = 0.1  # the least to which a short timeout reduces a delay
+MIN_DELAY = 0.1  # the shortest that a delay gets when it is scaled down to fit a short timeout
 LONG_HEDGE_DELAY, MAX_HEDGE_DELAY = 4.0, 8.0
 MIN_BACKOFF, MAX_BACKOFF = 0.025, 1.0  # the pause after each round of endpoints but the first
 # A call with less than SHORT_TIMEOUT cannot afford the Retry-After that nodes send during a failover.
 SHORT_TIMEOUT, NODE_RETRY_AFTER = 4.0, 1.0
-BRIEF_RETRY_AFTER = 4.0  # short enough for a waiter to keep its place, and for a release to be tried again
-MIN_NODES = 3  # how many nodes to expect behind fewer endpoints, which may be load balancers
+# The cap on a Retry-After that must be short: for a waiter to stay queued, or for a release to be tried again.
+BRIEF_RETRY_AFTER = 4.0
+MIN_NODES = 3  # the number of nodes to assume if fewer endpoints are listed, which may be load balancers
 KEY_GRACE = 10.0  # how long a call continues after 401s while its key may yet be accepted
 
 Kind = Literal["read", "write", "wait", "renewal", "release"]  # withdrawing an acquire is a release
@@ -47,18 +48,19 @@ class Verdict:
 
 @dataclass(eq=False)
 class Plan:
-    """One attempt."""
+    """The number, endpoint, start time and reason of one attempt."""
 
     number: int  # counted from 1
     endpoint: int
     sent: float
-    retry: bool = False  # the attempt follows a failure or silence, unlike a first attempt or a refresh
-    hedge: bool = False  # the attempt follows silence
+    # Whether an earlier attempt failed or got no response. False for a first attempt, and for a wait's routine repeat.
+    retry: bool = False
+    hedge: bool = False  # whether the previous attempt is still open, without a response
     reconnect: bool = False  # prefer a new connection: behind a TCP balancer, the idle ones may lead to a failed node
 
 
 def refresh_interval(waiters: int) -> float:
-    """Return the time between the refreshes of a wait.
+    """Return the time after which a waiting acquire is refreshed, which means sent to the same node again.
 
     A wait is repeated because a frozen node looks like a long wait. Each refresh is a write, so the interval grows with
     the number of waiters.
@@ -78,10 +80,10 @@ class Schedule:
     """
 
     def __init__(self, health: Health, now: float, kind: Kind, timeout: float, patience: float = 0) -> None:
-        self.waiters = 0  # the number of the client's waits at the cluster; the driver keeps it current
+        self.waiters = 0  # how many of the client's acquires are waiting at the cluster; failover.py keeps this current
         self.due = now  # when the next attempt starts, or math.inf
-        self.ended_in_doubt = False  # an attempt that has ended may have been applied
-        self.refused = False  # the call ends with its latest failure, whatever other attempts do
+        self.ended_in_doubt = False  # whether an attempt that has ended may have been applied
+        self.refused = False  # whether the call ends with its latest failure, whatever its open attempts return
         self._health = health
         self._kind = kind
         self._timeout = timeout
@@ -90,16 +92,16 @@ class Schedule:
         self._newest = Plan(0, health.preferred, now)
         self._open: list[Plan] = []
         self._fail_over = False  # the next attempt goes to the next endpoint
-        self._avoided = False  # the call has steered other calls away from an endpoint
+        self._avoided = False  # whether this call has failed over, which moves the client's preferred endpoint
         # The fields below are reset when a node confirms that the wait is queued.
         self._since = now
         self._failovers = 0
-        self._refusals = 0  # busy responses and 401s
+        self._refusals = 0  # the number of too-busy responses and 401s
         self._refusers: set[int] = set()  # the endpoints that have sent a 401
-        self._old_key_until = 0  # the last attempt that began before the first 401
+        self._old_key_until = 0  # the number of the last attempt that began before the first 401
         self._backoff = 0.0
-        self._retry_after = 0.0  # the longest Retry-After of this round
-        self._brief = False  # a failure of this round asked for at most BRIEF_RETRY_AFTER
+        self._retry_after = 0.0  # the longest Retry-After in this round of the endpoints
+        self._brief = False  # whether a failure in this round had a Retry-After of at most BRIEF_RETRY_AFTER
 
     @property
     def over(self) -> bool:
@@ -142,7 +144,7 @@ class Schedule:
         self._health.refund()
 
     def failed(self, now: float, plan: Plan, verdict: Verdict) -> None:
-        """Record any other result of an attempt."""
+        """Record an attempt that neither succeeded nor was decided, and schedule the next attempt, if any."""
         self._open.remove(plan)
         outcome, newest_open = verdict.outcome, self._newest in self._open
         self.ended_in_doubt |= outcome in ("unknown", "queued")
@@ -158,13 +160,14 @@ class Schedule:
 
         if self._is_final(now, outcome):
             self.due = math.inf
-            # A read has no outcome to learn, and a waiter without a valid key could not renew its lease.
+            # End a read, or a wait whose key was refused, without awaiting the open attempts. A read has no outcome to
+            # learn, and a waiter without a valid key could not renew its lease.
             blames_key = outcome in ("denied", "key-unknown", "key-refused")
             self.refused = self._kind == "read" or (self._kind == "wait" and blames_key)
         elif outcome == "queued":
             self._refresh_in(now, refresh_interval(max(verdict.position, self.waiters)) if newest_open else MIN_BACKOFF)
         elif plan is not self._newest:
-            pass  # already hedged
+            pass  # a newer attempt has already been sent, so this failure starts none
         elif (self._failovers + 1) % self._health.endpoints:
             self._fail_over_in(now, 0)
         else:
@@ -176,7 +179,8 @@ class Schedule:
         self._health.charge(now, self._failovers)
 
     def _hedge_delay(self, now: float) -> float:
-        # An eighth leaves time for several attempts: a load balancer may pick the failed node more than once.
+        # Hedge after at most an eighth of the timeout, which leaves time for several attempts: a load balancer may pick
+        # the failed node more than once.
         delay = min(max(HEDGE_DELAY, (now - self._since) / 2), LONG_HEDGE_DELAY, self._share(8))
         if self._reached_majority():
             delay = min(LONG_HEDGE_DELAY, self._share(3))
@@ -187,7 +191,10 @@ class Schedule:
         return min(max(delay, self._patience, min(2 * latency, MAX_HEDGE_DELAY)), self._share(2))
 
     def _reached_majority(self) -> bool:
-        """Report whether a healthy node has the call already. One or two listed endpoints may be load balancers."""
+        """Report whether attempts are open at a majority of the listed endpoints, and so at a healthy node.
+
+        One or two listed endpoints prove nothing, because they may be load balancers.
+        """
         listed = self._health.listed
         reached = {plan.endpoint for plan in self._open if plan.endpoint < listed}
         return listed >= MIN_NODES and self._failovers + 1 >= self._health.endpoints and 2 * len(reached) > listed
@@ -196,11 +203,14 @@ class Schedule:
         """Report whether no attempt should follow one with this outcome."""
         waits, endpoints = self._kind == "wait", self._health.endpoints
         if outcome == "busy":
-            # An overload is worth waiting out to learn what became of another attempt. Waits are limited per node.
+            # Retry a busy response if another attempt may have been applied, to learn its outcome. A waiting acquire
+            # also tries the other nodes, because the limit on waits is per node.
             return not self.in_doubt and (not waits or self._refusals >= max(endpoints, MIN_NODES))
         if outcome in ("key-unknown", "key-refused"):
-            tried_all = self._refusals > endpoints  # with a key that was read after the first refusal
-            minority = 2 * len(self._refusers) < endpoints  # the others may be electing a leader
+            # Whether every endpoint has had its turn with a key that was read after the first 401.
+            tried_all = self._refusals > endpoints
+            # Whether only a minority has sent a 401. The other endpoints may be electing a leader.
+            minority = 2 * len(self._refusers) < endpoints
             awaits_file = outcome == "key-refused" and waits and self.in_doubt
             may_be_queued = waits and any(plan.endpoint not in self._refusers for plan in self._open)
             in_grace = (minority or awaits_file or may_be_queued) and now - self._since < KEY_GRACE

@@ -24,11 +24,11 @@ from .key import Key
 from .settings import ascii_host
 from .tls import TLS
 
-MAX_IDLE = 128  # connections per address, for urgent requests and for others
-IDLE_TIMEOUT = 5.0  # an older connection may have been dropped silently on the way
+MAX_IDLE = 128  # the most idle connections per address, counted separately for urgent and other requests
+IDLE_TIMEOUT = 5.0  # the seconds for which an idle connection is trusted; the network may drop it silently later
 CONNECT_TIMEOUT = 5.0
 MAX_HEADS = 128  # cached request heads per endpoint
-FALLBACK_DELAY = 0.1  # before a doubtful connection is used instead of one that is still being opened
+FALLBACK_DELAY = 0.1  # the seconds to wait for a new connection before an old idle connection is used instead
 RESERVE = 2  # the file descriptors per endpoint that are kept for urgent requests
 
 
@@ -37,7 +37,8 @@ class Pool:
         url = urlsplit(base)
         self.base = base
         self._slot = slot
-        self._siblings: list[Pool] = []  # the pools of the later address slots, if this pool has the first
+        # In the pool of a name's first address, the pools of the name's other addresses.
+        self._siblings: list[Pool] = []
         self._tls = tls if url.scheme == "https" else None
         self._host = ascii_host(url.hostname or "")
         self._port = url.port or (443 if self._tls else 80)
@@ -172,7 +173,8 @@ class Pool:
     def _socket(self, family: int, urgent: bool) -> socket.socket:
         while True:
             try:
-                return socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)  # the protocol enables TCP_NODELAY
+                # asyncio enables TCP_NODELAY only if the protocol is named.
+                return socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
             except OSError as error:
                 if not (urgent and self._reserve and error.errno in (errno.EMFILE, errno.ENFILE)):
                     raise

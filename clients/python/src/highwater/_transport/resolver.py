@@ -12,11 +12,14 @@ from typing import Any
 from .._system import greenlets, native
 
 PATIENCE = 0.05  # how long a lookup may delay a connection if earlier addresses are known
-MIN_INTERVAL = 0.25  # between lookups of one name
+MIN_INTERVAL = 0.25  # the fewest seconds between two lookups of one name
 
 
 class Name:
-    """The lookups of one host and port. Each address has a slot, which it keeps while other addresses come and go."""
+    """The lookups of one host and port.
+
+    Each address has a slot, or index, which it keeps while other addresses come and go.
+    """
 
     def __init__(self, host: str, port: int) -> None:
         self._loop = asyncio.get_running_loop()

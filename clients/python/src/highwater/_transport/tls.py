@@ -39,8 +39,8 @@ class TLS:
             self._last_read = text
             with contextlib.suppress(OSError, ValueError):
                 self._bundle = _verified(text)
-                # Module ssl loads a certificate and key only from files. While those files are invalid, this context
-                # stays in use, and can only gain CAs.
+                # Add the new CAs to the current context too, because it stays in use while the certificate's or key's
+                # file is invalid: module ssl loads those only from files. A context cannot drop CAs.
                 self._context.load_verify_locations(cadata=text)
         if (contents := self._contents()) != self._loaded and None not in contents:
             with contextlib.suppress(OSError):
@@ -64,7 +64,8 @@ class TLS:
 
 def _path(file: File | None, variable: str) -> Path | None:
     file = file or os.environ.get(f"HIGHWATER_TLS_{variable}")
-    return Path(file).absolute() if file else None  # not resolved: Kubernetes redirects a symbolic link
+    # Symbolic links are not resolved, because Kubernetes replaces the file by redirecting a link.
+    return Path(file).absolute() if file else None
 
 
 def _read(path: Path) -> str:
@@ -72,7 +73,7 @@ def _read(path: Path) -> str:
 
 
 def _read_again(path: Path | None) -> str | None:
-    """Return None if the file is unreadable, or is a pipe, which would block."""
+    """Return the file's text, "" if there is no path, or None if it is unreadable or is a pipe, which would block."""
     if not path:
         return ""
     try:

@@ -40,7 +40,7 @@ class LeasedTask(Task):
     max_crashes = 10
     """Fail a job with `MaxRetriesExceededError` once that many runs have killed their worker, or lost their lease."""
     client: Client | None = None
-    """The default is a client with the settings of the environment."""
+    """The client that holds the leases. The default is a client with the settings of the environment."""
     hold_options: Mapping[str, Any] = {}
     """`ttl`, `wait`, `max_hold`, `seal`, `holder` and `metadata`, as for `Client.hold`."""
 
@@ -51,7 +51,8 @@ class LeasedTask(Task):
         super().__init__()
         _calls.check_resource(self)
         check_options(self)
-        if type(self).__call__ is not LeasedTask.__call__:  # an override can call run itself, as Flask's does
+        # Protect `run` too if __call__ is overridden, because an override can call `run` itself, as Flask's does.
+        if type(self).__call__ is not LeasedTask.__call__:
             self.run = _only_under_a_lease(self, self.run)  # type: ignore[has-type]
 
     @property
@@ -87,7 +88,7 @@ class LeasedTask(Task):
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         """Run the task under its lease. A direct or eager call has no queue to go back to, so it raises any error."""
         request = self.request
-        # A recursive call sees the worker's request too.
+        # Only the outermost call is the worker's delivery, although a recursive call sees the worker's request too.
         is_delivery = not (request.called_directly or request.is_eager or hasattr(request, "highwater_job"))
         if is_delivery:
             args = _errbacks.arguments(self, args)
@@ -148,7 +149,7 @@ def _must_await_commit(task: LeasedTask) -> bool:
 
 
 def _send_on_commit(task: LeasedTask, args: Any, kwargs: Any, options: Mapping[str, Any]) -> Any:
-    args, kwargs = copy.deepcopy((args, kwargs))  # the caller may change them before the commit
+    args, kwargs = copy.deepcopy((args, kwargs))  # copied, because the caller may change them before the commit
     options = {**options, "task_id": options.get("task_id") or uuid()}
     task.apply_async_on_commit(args, kwargs, **options)
     return task.AsyncResult(options["task_id"])

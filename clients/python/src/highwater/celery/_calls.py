@@ -24,8 +24,9 @@ def signature_of(function: Callable[..., Any]) -> inspect.Signature:
 
 
 def check_resource(task: Any) -> None:
-    """Refuse a resource that would fail every job."""
-    if isinstance(inspect.getattr_static(task, "resource", None), property):  # a property may need a running job
+    """Raise BadRequest if the task's `resource` option would fail every job."""
+    # A property is not checked, because it may need a running job.
+    if isinstance(inspect.getattr_static(task, "resource", None), property):
         return
     given, signature = _given(task), signature_of(task.run)
     expected = f"the arguments of {task.name}, which are ({', '.join(signature.parameters)})"

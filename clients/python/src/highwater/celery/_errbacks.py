@@ -26,7 +26,8 @@ class Errback:
     traceback: Any
 
     def run(self, task: Any, resource: str, work: Callable[[], Any]) -> Any:
-        args, kwargs = copy.deepcopy((self.signature.args, self.signature.kwargs))  # a run can change the arguments
+        # Copy the arguments for a later job, because this run can change them.
+        args, kwargs = copy.deepcopy((self.signature.args, self.signature.kwargs))
         run = Run(task, resource)
         try:
             with run.hold(wait=0):
@@ -43,12 +44,12 @@ class Errback:
         return job.apply_async(
             (fields, task.backend.prepare_exception(self.error, "json"), self.traceback),
             headers={**(job.options.get("headers") or {}), _HEADER: True},
-            argsrepr=f"(the failure of {self.request.id})",  # the job's arguments can hold a secret
+            argsrepr=f"(the failure of {self.request.id})",  # hides the job's arguments, which can hold a secret
         )
 
 
 def of_call(task: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Errback | None:
-    """Return the errback that a direct call runs.
+    """Return the errback if Celery is calling this task directly as one, or else None.
 
     An immutable signature receives no arguments about the failure, so only the stack tells Celery's call from the
     application's.

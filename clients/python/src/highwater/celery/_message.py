@@ -20,17 +20,18 @@ from kombu.transport.native_delayed_delivery import MAX_LEVEL, calculate_routing
 
 from .._errors import BadRequest
 
-# A broker writes these headers about one delivery. RabbitMQ drops a delayed message whose x-death suggests a cycle.
+# The headers that are not sent again, because a broker writes them about one delivery. RabbitMQ drops a delayed message
+# whose x-death suggests a cycle.
 _DELIVERY_HEADERS = re.compile(r"x-(first-|last-)?death.*|x-delivery-count|x-acquired-count|redelivered")
-# The transport writes the first four properties. With the last two, SQS would take the new message for a duplicate, and
-# would delay it further.
+# The properties that are not sent again. The transport writes the first four. With the last two, SQS would take the new
+# message for a duplicate, and would delay it further.
 _DELIVERY_PROPERTIES = {
     "application_headers", "body_encoding", "delivery_info", "delivery_tag", "MessageDeduplicationId", "DelaySeconds",
 }
 _DELAY_IN_A_KEY = re.compile(rf"^([01]\.){{{MAX_LEVEL + 1}}}")
 
 
-@dataclass(repr=False)  # the body can hold a secret
+@dataclass(repr=False)  # no repr, because the body can hold a secret
 class Message:
     body: bytes | str  # serialized, but not compressed
     headers: dict[str, Any]
@@ -50,16 +51,18 @@ class Message:
             options["expiration"] = Fraction(options["expiration"]) / 1000  # publish takes seconds
         pool = app.producer_pool
         if pool.connections.connection.transport.driver_type == "amqp":
-            # The old message must stay until RabbitMQ has stored the new one, however long an alarm lasts. A timeout
-            # would leave a copy in the socket, and each requeue counts toward a quorum queue's delivery limit.
+            # Wait for RabbitMQ's confirmation without a timeout, even while a resource alarm blocks publishing: the old
+            # message must stay until the new one is stored. A timeout would leave a copy in the socket, and each
+            # requeue counts toward a quorum queue's delivery limit.
             pool = producers[app.connection_for_write(transport_options={"confirm_publish": True})]
             if options.get("user_id") != pool.connections.connection.info()["userid"]:
                 options.pop("user_id", None)  # RabbitMQ refuses a message in another user's name
             if countdown:
-                countdown = max(countdown, 1)  # the least that native delayed delivery takes
+                countdown = max(countdown, 1)  # one second is the shortest delay of native delayed delivery
                 options["exchange"], options["routing_key"] = self._delayed_route(app, int(countdown))
             if options["exchange"] == self.exchange and _is_one_fanout(options["declare"]):
-                # The exchange would give the other queues a further copy, and each copy could be postponed too.
+                # Publish straight to the queue. The fanout exchange would give its other queues a further copy, and
+                # each copy could be postponed too.
                 options["exchange"], options["routing_key"] = "", options["declare"][0].name
         if countdown:
             headers["eta"] = (datetime.now(UTC) + timedelta(seconds=countdown)).isoformat()

@@ -8,7 +8,7 @@ from .._client import Client
 from .._errors import HighwaterError, Unavailable
 from ._runs import LONGEST_DELAY
 
-_MEMORY = 2 * LONGEST_DELAY  # seconds; a postponed job returns sooner
+_MEMORY = 2 * LONGEST_DELAY  # the seconds for which an outage is assumed to last; a postponed job returns sooner
 
 
 class Outage:

@@ -16,7 +16,7 @@ _IDLE, _OPEN, _ABORTED = 0, 2, 3  # transaction states of libpq
 @contextmanager
 def _before_each_call(driver: Any, method: str, hook: Callable[..., None]) -> Iterator[None]:
     def hooked(*args: Any, **kwargs: Any) -> Any:
-        if is_running:  # the application may have kept this function
+        if is_running:  # the application may have kept this wrapper, and call it after the block
             hook(*args, **kwargs)
         return original(*args, **kwargs)
 
@@ -43,7 +43,7 @@ def on_mysql(driver: Any, guard: Guard) -> Iterator[None]:
 @contextmanager
 def _on_mysqldb(driver: Any, guard: Guard) -> Iterator[None]:
     """Check each statement of mysqlclient and PyMySQL, in which every statement passes through `query`."""
-    session = driver.thread_id()  # no round trip
+    session = driver.thread_id()  # thread_id() does not query the server
 
     def check(sql: str = "", *_args: object, **_kwargs: object) -> None:
         if driver.thread_id() != session:
@@ -114,7 +114,7 @@ def on_psycopg2(driver: Any, block: Block) -> Iterator[None]:
     A named cursor costs nothing until it is used. After commit() or rollback(), the driver itself refuses the cursor.
     """
     cursor = None
-    with suppress(TypeError):  # a subclass's method may take no name
+    with suppress(TypeError):  # raised if a subclass's cursor() takes no name
         cursor = driver.cursor("highwater_block")
     try:
         yield

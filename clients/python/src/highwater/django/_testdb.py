@@ -21,7 +21,8 @@ def is_test_database(connection: Any) -> bool:
     name, chosen = str(connection.settings_dict["NAME"]), connection.settings_dict["TEST"]["NAME"]
     if not chosen:
         return name.startswith("test_")
-    return str(chosen) in (name, re.sub(r"_\d+(?=(\.\w+)?$)", "", name))  # parallel runs number their copies
+    # Ignore the number that a parallel test run appends to the name of each copy of the database.
+    return str(chosen) in (name, re.sub(r"_\d+(?=(\.\w+)?$)", "", name))
 
 
 def withdraw_tokens(connection: Any) -> None:
@@ -47,7 +48,8 @@ def suspended(connection: Any, forget_marks: bool = False) -> Iterator[None]:
         with connection.execute_wrapper(watch):
             yield
     except BaseException:
-        if connection.vendor == "mysql" and not connection.needs_rollback:  # the guard's variable outlasts a savepoint
+        # End the suspension here on MySQL, where a rollback to a savepoint does not reset the guard's variable.
+        if connection.vendor == "mysql" and not connection.needs_rollback:
             suspension.end()
         raise
     if not connection.needs_rollback:

@@ -16,7 +16,7 @@ from .._sql.statements import commits_on_mysql
 
 @contextmanager
 def watching(target: Any, connection: Any, block: Block) -> Iterator[None]:
-    """Enclose the block of a Session or Connection, whose tokens were presented on `connection`."""
+    """Watch the commits of a Session or Connection during a block whose tokens were presented on `connection`."""
     outer, root = target.get_transaction(), connection.get_transaction()
 
     def listen(source: Any, name: str, listener: Callable[..., None]) -> None:
@@ -33,8 +33,10 @@ def watching(target: Any, connection: Any, block: Block) -> Iterator[None]:
         block.committed_inside |= commits_on_mysql(sql)
 
     def connection_commits(used: Any) -> None:
-        if not root.is_active or used.dialect.name == "sqlite":  # SQLite's guard would make the commit fail
-            used.connection.rollback()  # after a failed commit, SQLAlchemy assumes that the database has rolled back
+        # Refuse the commit if the fenced transaction has ended, or on SQLite, whose guard would make it fail.
+        if not root.is_active or used.dialect.name == "sqlite":
+            # Roll back here, because after a failed commit, SQLAlchemy assumes that the database has done so.
+            used.connection.rollback()
             raise ended_inside(block.committed_inside)
         block.committed_inside = True
 
@@ -47,7 +49,7 @@ def watching(target: Any, connection: Any, block: Block) -> Iterator[None]:
             raise ended_inside(block.committed_inside)
 
     def session_committed(_: object) -> None:
-        block.committed_inside |= not outer.is_active  # otherwise only a savepoint was committed
+        block.committed_inside |= not outer.is_active  # if `outer` is active, only a savepoint was committed
 
     with ExitStack() as listeners:
         watch(connection)
@@ -60,7 +62,10 @@ def watching(target: Any, connection: Any, block: Block) -> Iterator[None]:
 
 @contextmanager
 def noting_success(connection: Any, block: Block) -> Iterator[None]:
-    """Enclose the block's own commit. A Session can fail after it: in a hook, or in another database's commit."""
+    """Enclose the block's own commit, and mark the block as committed if an error comes only after the commit.
+
+    A Session can fail at that point: in a hook, or in another database's commit.
+    """
     def sends(*_: object) -> None:
         sent.append(True)
 
@@ -70,7 +75,8 @@ def noting_success(connection: Any, block: Block) -> Iterator[None]:
     try:
         yield
     except BaseException:
-        if sent and connection.get_transaction() is None:  # a transaction whose commit fails stays until its rollback
+        # The commit has succeeded if the transaction is gone: after a failed commit, it stays until its rollback.
+        if sent and connection.get_transaction() is None:
             block.committed()
         raise
     finally:

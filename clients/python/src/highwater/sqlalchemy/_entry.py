@@ -58,7 +58,8 @@ def is_explicit(target: Any, sealing: bool = False) -> bool:
     if _is_managed(target):
         return True
     if isinstance(target, Session):
-        # The origin is BEGIN even if a savepoint began the transaction.
+        # Only AUTOBEGIN proves that the transaction is implicit. BEGIN does not prove the opposite, because it is also
+        # the origin if a savepoint began the transaction.
         if transaction.origin is orm.SessionTransactionOrigin.AUTOBEGIN:
             return False
     elif lender := _lender(target):

@@ -67,7 +67,7 @@ class Rollback:
             return
         async with closing_on_failure(self._block, self._guard, self._connection.invalidate):
             self._connection.connection.rollback()
-        if drivers.is_closed(self._guard.origin.driver):  # SQLAlchemy has not noticed that it is closed
+        if drivers.is_closed(self._guard.origin.driver):  # SQLAlchemy has not noticed that the connection is closed
             self._connection.invalidate()
 
 

@@ -23,7 +23,7 @@ class _InMemory(_client._BaseClient):
         self._timeout, self._runtimes = 10, _client._Runtimes()
         self._listener = events.checked(listener)
         self._cluster = MemoryCluster()
-        self._rivals: dict[int, Lease] = {}  # by token
+        self._rivals: dict[int, Lease] = {}  # the leases that take_over has returned, by token
         self._cluster_id = id(self._cluster)
 
     def __reduce__(self) -> NoReturn:

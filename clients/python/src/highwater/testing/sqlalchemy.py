@@ -56,7 +56,7 @@ def unguarded(target: Any, *, forget_marks: bool = False) -> Iterator[Any]:
         database = connect().dialect.name
         _require_test_database(database, run)
         if database == "sqlite" and not getattr(connect().connection.driver_connection, "in_transaction", True):
-            run("BEGIN")  # sqlite3 would commit the removal of the triggers
+            run("BEGIN")  # outside a transaction, sqlite3 would commit the removal of the triggers at once
         transaction = target.begin_nested() if explicit else transaction
 
         def end() -> None:
