@@ -1,4 +1,4 @@
-// Obtains grants and gives them back.
+// Acquires and releases leases at the cluster.
 
 import { emitWarning } from "node:process";
 import type { Signal } from "./abort.js";
@@ -26,9 +26,9 @@ export class WaitLimit {
   }
 
   /**
-   * Reports whether the error ended the wait before its time was up. A node drops a waiter that it has not heard from,
-   * and reports the drop like a timeout. An overload that refused the refreshes can also refuse the return of a waiter
-   * that was `dropped`.
+   * Reports whether the error ended a waiting acquire before its time was up. LeaseHeld can: a node drops a waiter that
+   * it has not heard from, and reports the drop like a timeout. Once the waiter was `dropped`, TooBusy counts too,
+   * because the overload that caused the drop can also refuse the waiter's return.
    */
   cutShortBy(error: unknown, dropped = false): boolean {
     return (error instanceof LeaseHeld || (dropped && error instanceof TooBusy)) && this.leftMs() > SLACK_MS;
@@ -44,12 +44,15 @@ export class Acquirer {
     this.releaser = new Releaser(cluster);
   }
 
-  /** Adds a wait to the wait room. The caller must pass the ticket to `waitInTurn`. */
+  /** Queues a waiting acquire inside the client, and returns its ticket, which the caller must pass to `waitInTurn`. */
   enqueue({ resource, limit = 0 }: api.Acquisition): Ticket {
     return this.room.enter(`${limit} ${resource}`);
   }
 
-  /** Waits at the cluster once the wait room has a place, or tries without a wait once the limit has passed. */
+  /**
+   * Acquires a grant. It joins the cluster's queue once the wait room admits the ticket, or tries once without a wait
+   * if the time limit passes first.
+   */
   async waitInTurn(wanted: api.Acquisition, ticket: Ticket, limit: WaitLimit, signal: Signal): Promise<api.Grant> {
     try {
       while (!ticket.admitted && limit.leftMs() && !signal.aborted) {
@@ -70,7 +73,7 @@ export class Acquirer {
     }
   }
 
-  /** Returns false if the cluster reports that the lease had already ended. A failure only emits a warning. */
+  /** Releases a grant, and returns false if the lease had already ended. Any other failure only emits a warning. */
   async release(grant: api.Grant, timeoutMs: number): Promise<boolean> {
     const error = await this.releaser.release(grant, timeoutMs);
     if (error instanceof LeaseLost) return false;
@@ -79,8 +82,8 @@ export class Acquirer {
   }
 
   /**
-   * Acquires a grant, or rejects with LeaseLost if the grant cannot be used. A wait leaves its other attempts open
-   * until the signal aborts.
+   * Acquires a grant, or rejects with LeaseLost if the grant cannot be used. After a waiting acquire has succeeded, its
+   * other attempts stay open until the signal aborts.
    */
   async acquire(wanted: api.Acquisition, waitMs: number, signal: Signal): Promise<api.Grant> {
     const request = api.acquire(wanted, waitMs), limit = new WaitLimit(waitMs);
@@ -90,12 +93,13 @@ export class Acquirer {
       const result = await cluster.send(request, { timeoutMs, signal, onUnsent: () => (sent = false) });
       if (result instanceof HighwaterError) throw result;
       grant = result;
-      // The TTL counts from the start of the attempt, so a long wait leaves little of the TTL.
+      // Renew the grant if that is already due. Its TTL counts from the start of the attempt, so a long wait uses it
+      // up.
       for (let tries = 0; tries < 3 && grant.left() <= DUE; tries++) grant = await this.renew(grant, signal);
       return grant;
     } catch (error) {
-      // A release does not end a minimum hold, and the withdrawal would start a minimum hold if the acquire never
-      // arrived.
+      // Withdraw an abandoned acquire by repeating it, unless it has a minimum hold and does not queue. If that acquire
+      // never arrived, the repeat would start a minimum hold, which a release does not end.
       const queues = waitMs > 0 && request.queues, undoable = sent && (queues || !wanted.minHoldMs);
       const abandoned = signal.aborted || (queues && limit.cutShortBy(error));
       if (!grant && undoable && abandoned) grant = await this.withdraw(request);

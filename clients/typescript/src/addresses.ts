@@ -7,7 +7,7 @@ import { clearTimeout, monotonicMs, setTimeout } from "./clock.js";
 
 const GRACE_MS = 50; // how long a lookup may delay a connection if earlier addresses are known
 const SLOW_MS = 250; // a resolver whose last lookup took this long is avoided
-const RECHECK_MS = 1000; // how often a failing resolver is tried for a name
+const RECHECK_MS = 1000; // the time between lookups of a name while its lookups fail
 
 interface Address {
   address: string;
@@ -33,7 +33,7 @@ export class AddressBook {
   private readonly related: string[];
   private slow = false;
 
-  /** The first lookup also covers the names of the endpoints, so that a failover needs no resolver. */
+  /** The first lookup of any name also resolves the names of all `endpoints`, so that a failover needs no resolver. */
   constructor(endpoints: string[] = []) {
     this.related = endpoints.map((base) => new URL(base).hostname);
   }

@@ -49,7 +49,7 @@ export function enterCall({ resource, token, holder }: Lease): string {
   return `fence.enter(${literal(resource)}, ${token}, ${literal(holder)})`;
 }
 
-/** Explains a driver's error with SQLSTATE 25006, and keeps its code. */
+/** Returns a clearer error for SQLSTATE 25006 (a read-only transaction), with the code of the driver's error. */
 function readOnly(cause: unknown): Error {
   const message = "a fenced transaction cannot be read-only or on a replica, because presenting a token locks its " +
     "mark; to only read, seal the lease and use an ordinary transaction on the primary";

@@ -59,7 +59,10 @@ export interface LeaseOptions extends RequestOptions {
 
 /** The options of {@link Client.runOnce}. */
 export interface RunOptions extends Omit<LeaseOptions, "limit" | "minHoldMs" | "replacing"> {
-  /** How long this host stands by to take over: up to 24 h, or Infinity. It must cover the other hosts' attempts. */
+  /**
+   * How long this host waits to take the run over if another host fails: up to 24 h, or Infinity. It must be longer
+   * than the other hosts' attempts take.
+   */
   waitMs: number;
 }
 
@@ -82,11 +85,11 @@ export interface SequenceOptions extends RequestOptions {
 /** One call of `withLease`. */
 interface Job<T> {
   wanted: api.Acquisition;
-  /** The token that the first try replaces. */
+  /** The token of the reservation that the first acquire replaces. */
   reservation?: number;
   limit: WaitLimit;
   maxHoldMs: number;
-  /** The previous try lost its place in the queue. */
+  /** Whether a node dropped the previous acquire from the resource's queue before its wait was over. */
   dropped?: boolean;
   guard?: Guard;
   work: (lease: Lease) => T | Promise<T>;
@@ -94,7 +97,7 @@ interface Job<T> {
   signal: Signal;
 }
 
-/** Why a try ended without running the callback, although nothing refused it. */
+/** The result of an acquire that should be repeated: the callback did not run, and `cause` is no final refusal. */
 class Unused {
   constructor(readonly cause: unknown) {}
 }
@@ -154,9 +157,10 @@ export class Client {
     const job = { wanted, reservation: wanted.replacing, limit, maxHoldMs, guard: options.seal, work, signal };
     try {
       for (let backoffMs = 0, waits = waitMs > 0; ; backoffMs = nextBackoff(backoffMs)) {
-        // A replacement needs no place in the wait room, which may be full of the reservation's waiters.
+        // A job that replaces a reservation bypasses the wait room, which other waits for the reserved resource may
+        // fill.
         const ticket = waits && !wanted.replacing ? this.acquirer.enqueue(wanted) : undefined;
-        // Thousands of calls may be here, so they wait before they need any more memory.
+        // Wait for admission before tryOnce allocates more memory, because thousands of calls may be waiting here.
         if (ticket && !ticket.admitted && !ticket.polls) await ticket.change(limit.leftMs(), signal);
         const result = await this.tryOnce(job, ticket);
         if (!(result instanceof Unused)) return result.value;
@@ -203,7 +207,7 @@ export class Client {
    */
   async reserve(name: string, options: ReserveOptions): Promise<number> {
     validate.options(options, ["ttlMs", "holder", "metadata", "signal"]);
-    validate.milliseconds("ttlMs", options.ttlMs, 1000); // a reservation's TTL has no default
+    validate.milliseconds("ttlMs", options.ttlMs, 1000); // required, because a reservation's TTL has no default
     const wanted = acquisition(name, options), signal = this.beginCall(options.signal);
     try {
       return (await this.acquirer.acquire(wanted, 0, signal)).token;
@@ -309,7 +313,10 @@ export class Client {
     }
   }
 
-  /** Returns a signal that follows both the caller's and `close`. The caller must pass it to `endCall`. */
+  /**
+   * Counts a call as running, and returns a signal that aborts with the caller's signal or on `close`. The caller must
+   * pass that signal to `endCall`.
+   */
   private beginCall(own?: AbortSignal): Cancellation {
     const signal = own ? new Cancellation(own, this.closing) : this.closing;
     if (signal.aborted) throw signal.reason;
@@ -331,18 +338,20 @@ export class Client {
 
   private async tryOnce<T>(job: Job<T>, ticket?: Ticket): Promise<{ value: T } | Unused> {
     const replacingForMs = job.wanted.replacing ? job.limit.leftMs() : 0;
-    // Only a wait leaves attempts to close.
+    // A waiting acquire leaves its other attempts open after a grant. This signal closes them when the hold ends.
     const attempts = ticket || replacingForMs ? new Cancellation(job.signal) : undefined;
     let grant: api.Grant | undefined;
     try {
       grant = await (ticket && attempts
         ? this.acquirer.waitInTurn(job.wanted, ticket, job.limit, attempts)
         : this.acquirer.acquire(job.wanted, replacingForMs, attempts ?? job.signal));
-      attempts?.unlink(); // a node gives up the grant of a waiter that disconnects
+      // Keep those attempts open even if the caller aborts, because a node abandons a grant if its waiter disconnects.
+      attempts?.unlink();
       return await this.hold(job, new Lease(grant, job.maxHoldMs));
     } catch (error) {
       if (grant || job.signal.aborted) throw error;
-      if (replacingForMs && error instanceof LeaseHeld) return new Unused(error); // the next try queues
+      // Somebody else has the resource, so the next acquire queues as usual, without replacing the reservation.
+      if (replacingForMs && error instanceof LeaseHeld) return new Unused(error);
       job.dropped = job.limit.cutShortBy(error, job.dropped);
       if (error instanceof LeaseLost || job.dropped) return new Unused(error);
       if (!(error instanceof LeaseHeld)) throw error;
@@ -362,7 +371,7 @@ export class Client {
       await this.cluster.send(api.get(resource), { timeoutMs: this.timeoutMs, signal });
     } catch (error) {
       if (!(error instanceof HighwaterError && error.code === "not-held")) throw error;
-      // The minimum hold belongs to another grant, or has ended.
+      // Return if the minimum hold has ended, or belongs to another grant than the reservation.
       if (error.problem?.reason !== "min-hold" || error.problem.current_token !== reservation) return;
       throw new BadRequest(`replacing: the reservation of ${resource} has a minimum hold, which keeps its own job ` +
         "out; give the minimum hold to the job instead");
@@ -394,13 +403,15 @@ export class Client {
       return { value };
     } catch (error) {
       if (!started && !signal.aborted) {
-        const cause = lease.reachedLimit(); // the next lease would fare no better
+        // Do not acquire again if maxHoldMs ran out before the callback began: it would run out again.
+        const cause = lease.reachedLimit();
         if (cause) throw new Unavailable(`${cause.message} before it could be used`, { cause });
-        // A guard also rejects a live lease if its mark is above the cluster's tokens. Queueing again would not help.
+        // Acquire again if the lease has ended, but not just because of a StaleToken: a guard also rejects a live lease
+        // if its mark is above the cluster's tokens, and a new lease would not help.
         const ended = !lease.held() && !(error instanceof StaleToken);
         if (!await release() || ended) return new Unused(error);
       } else if ((error as Error | undefined)?.name === "AbortError") {
-        lease.check(); // Node's APIs wrap the signal's reason
+        lease.check(); // throw the signal's reason, which Node's APIs wrap in an AbortError
       }
       throw error;
     } finally {

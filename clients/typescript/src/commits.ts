@@ -4,7 +4,7 @@
 import { has } from "./drivers.js";
 
 interface Response {
-  /** The tag of a completed statement. */
+  /** The command tag of a completed statement, such as "COMMIT". */
   text?: string;
   /** "I" if the session is outside a transaction. */
   status?: string;

@@ -10,15 +10,15 @@ import { AddressBook, type Lookup } from "./addresses.js";
 import type { TlsFiles } from "./tls.js";
 import { watched } from "./wire.js";
 
-const IDLE_MS = 30_000; // limits connecting, and how long an unused connection is kept
-const MAX_IDLE = 64; // connections per pool
+const IDLE_MS = 30_000; // the time limit for connecting, and how long an unused connection is kept
+const MAX_IDLE = 64; // the most idle connections per pool
 
 /** The caller's handle on one request. */
 export class Attempt {
   /** Whether any of the request may have left this process. It is true unless a socket proves otherwise. */
   sent = true;
   closed = false;
-  /** Whether the attempt has been counted in the Progress of its request. */
+  /** Whether the attempt has been counted in its request's `Progress`, which tracks whether the request was sent. */
   observed = false;
   private abandon?: () => void;
 
@@ -43,7 +43,7 @@ export interface Message {
   path: string;
   headers: Record<string, string>;
   body?: string;
-  /** The node may hold the request for long, so it must not take a connection that a renewal could use. */
+  /** Whether this is a waiting acquire, which can take long, and so must not use a connection that a renewal could. */
   waits?: boolean;
 }
 
@@ -181,7 +181,7 @@ class Pool {
 /** Returns an agent that uses the current TLS files for each new connection. */
 function reloadingAgent(options: https.AgentOptions, tls: TlsFiles): https.Agent {
   const current = (): { secureContext: SecureContext } => ({ secureContext: tls.current() as SecureContext });
-  // A resumed session would keep the previous certificate, and skip the verification of the node's.
+  // TLS sessions are not resumed, because that would keep the client's old certificate, and not verify the node's.
   const agent = new https.Agent({ ...options, ...current(), maxCachedSessions: 0 }), { createConnection } = agent;
   agent.createConnection = (target, callback) => createConnection.call(agent, { ...target, ...current() }, callback);
   return agent;
@@ -190,7 +190,7 @@ function reloadingAgent(options: https.AgentOptions, tls: TlsFiles): https.Agent
 function read(response: http.IncomingMessage): Promise<Response> {
   return new Promise((resolve, reject) => {
     const header = (name: string): string | undefined => response.headers[name]?.toString();
-    // Some proxies compress without being asked.
+    // Decompress gzip, because some proxies compress without being asked.
     const source = header("content-encoding") === "gzip" ? response.pipe(createGunzip()) : response;
     let body = "";
     source.setEncoding("utf8");

@@ -8,13 +8,13 @@ export function identify(type: { prototype: object }, name: string): void {
   Object.defineProperty(type, "name", { value: name });
   Object.defineProperty(type, Symbol.hasInstance, {
     value(this: object, value: unknown): boolean {
-      // An application's subclass inherits this method, but exists only once.
+      // An application's subclass inherits this method. It has no other copies, so it gets the ordinary `instanceof`.
       return this === type ? mark in Object(value) : Function.prototype[Symbol.hasInstance].call(this, value);
     },
   });
 }
 
-/** Returns a set that all copies share. */
+/** Returns the set of this name that all copies of the package in the process share. */
 export function sharedSet(name: string): WeakSet<object> {
   return (globalThis as Record<symbol, WeakSet<object> | undefined>)[Symbol.for(`highwater.${name}`)] ??= new WeakSet();
 }

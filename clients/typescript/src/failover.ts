@@ -14,17 +14,19 @@ import { type Kind, MIN_DELAY, type Plan, refreshInterval, Schedule } from "./po
 import { MAX_MS } from "./validate.js";
 import { type Progress, watch, watched } from "./wire.js";
 
-export const MAX_ATTEMPT_MS = 16_000; // longer than a node takes to report an unknown outcome
-const MAX_WAIT_ATTEMPT_MS = 75_000; // longer than a node holds a waiting request
-const MAX_OPEN_WAITING = 4; // attempts per wait
-const PLACES = 32; // calls in progress per lane
-const PLACES_WHILE_SLOW = 128; // a slow disk commits many writes in the same time as a few
-const WAIT_SLOT_MS = 200; // how long a wait keeps its place in the lane, which spreads out a burst of waits
+export const MAX_ATTEMPT_MS = 16_000; // an attempt's time limit; longer than a node takes to report an unknown outcome
+const MAX_WAIT_ATTEMPT_MS = 75_000; // the same for a waiting acquire; longer than a node keeps its request open
+const MAX_OPEN_WAITING = 4; // the most attempts that one waiting acquire has open at once
+const PLACES = 32; // the most calls in progress per lane, which is a queue for one kind of call
+// The most calls per lane while the cluster is slow. A slow disk commits many writes in the same time as a few.
+const PLACES_WHILE_SLOW = 128;
+// How long a waiting acquire counts toward its lane's limit, which spreads out a burst of waits.
+const WAIT_SLOT_MS = 200;
 const REFRESH_GRACE_MS = 5000;
 
 export interface SendOptions {
   timeoutMs: number;
-  /** Cancels the request. A successful wait leaves its other attempts open until this aborts. */
+  /** Cancels the request. After a waiting acquire has succeeded, its other attempts stay open until this aborts. */
   signal?: Signal;
   /** Runs if the request fails before its first attempt. */
   onUnsent?: () => void;
@@ -37,7 +39,7 @@ export interface Sender {
   disconnect(): void;
 }
 
-/** One address of an endpoint. The policy calls each route an endpoint. */
+/** One address of an endpoint. In policy.ts, each route is called an endpoint. */
 interface Route {
   endpoint: string;
   slot: number;
@@ -77,7 +79,9 @@ export class Cluster implements Sender {
     return this.routes[plan.endpoint % this.routes.length];
   }
 
-  /** Retries until the cluster decides, or for the request's wait plus the timeout. */
+  /**
+   * Sends a request, retries it until the cluster decides or its wait plus the timeout is up, and returns the result.
+   */
   async send<T>(request: Request<T>, options: SendOptions): Promise<T> {
     if (options.signal?.aborted) {
       options.onUnsent?.();
@@ -110,8 +114,9 @@ export class Cluster implements Sender {
   }
 
   /**
-   * Returns the lane in which a request queues. Renewals and releases need no limit, because batching keeps them few. A
-   * withdrawal repeats an acquire, so it is not batched, and has a limited lane of its own.
+   * Returns the lane, or queue, that limits how many requests of this kind are in progress. Renewals and releases need
+   * no limit, because batching keeps them few. A withdrawal repeats an acquire, so it is not batched, and has a limited
+   * lane of its own.
    */
   private lane({ kind, idempotencyKey }: Request<unknown>): Lane {
     if (kind === "release") return idempotencyKey ? this.withdrawals : this.unpaced;
@@ -136,7 +141,8 @@ class Call<T> {
   private nextTimer?: NodeJS.Timeout;
   private schedule?: Schedule; // undefined until the first attempt
 
-  private readonly open = new Map<Attempt, NodeJS.Timeout | undefined>(); // oldest first, with their time limits
+  // The open attempts, oldest first, each with the timer of its time limit.
+  private readonly open = new Map<Attempt, NodeJS.Timeout | undefined>();
   private readonly progress?: Progress;
   private attempts = 0;
   private firstEndpoint = 0;
@@ -163,7 +169,7 @@ class Call<T> {
     const { health } = this.cluster, { kind } = this.request;
     const now = monotonicMs(), queuedMs = Math.floor(now - this.began), leftMs = this.limitMs - queuedMs;
     if (leftMs <= 0 || (kind === "write" && !health.admit(now, queuedMs, leftMs))) {
-      // Without a timer, a caller that retries at once would block the event loop, and so the renewals.
+      // Fail through a timer. Otherwise a caller that retries at once would block the event loop, and so the renewals.
       this.nextTimer = setTimeout(() => this.giveUp(this.explain()), 0);
       return;
     }
@@ -201,7 +207,7 @@ class Call<T> {
     const { cluster, request } = this, { endpoint, slot } = cluster.route(plan), waits = request.kind === "wait";
     if (plan.reconnect) cluster.transport.network.suspect();
     if (plan.retry) cluster.events.emit({ kind: "retry", endpoint, cause: plan.hedge ? undefined : this.latest });
-    // The oldest attempt stays open, in case the cluster is only slow.
+    // Close the second oldest attempt. The oldest stays open, in case the cluster is only slow.
     if (waits && this.open.size >= MAX_OPEN_WAITING) [...this.open.keys()][1].close();
 
     const attempt = new Attempt(slot), maxMs = waits ? MAX_WAIT_ATTEMPT_MS : MAX_ATTEMPT_MS;
@@ -220,7 +226,7 @@ class Call<T> {
     if (plan.endpoint !== this.firstEndpoint) cluster.events.emit({ kind: "failover", endpoint });
     if (result instanceof Failure) return this.fail(result.error);
     this.stop();
-    // A node gives up the grant of a waiter that disconnects.
+    // A granted acquire that waited keeps its other attempts open: a node abandons a grant if its waiter disconnects.
     if (!waits || !this.open.size) this.disconnect();
     this.resolve(result);
   }

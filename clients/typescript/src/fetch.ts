@@ -8,18 +8,20 @@ import { type Attempt, Connections, type Message, type Network, type Response } 
 import { connecting, type Peer, peerOf } from "./peers.js";
 import type { TlsFiles } from "./tls.js";
 
-const STALLED_MS = 400; // longer than an ordinary TLS handshake, but shorter than the delay before a retry
+// The time after which a TLS handshake counts as stalled. It is longer than an ordinary handshake, but shorter than the
+// delay before a retry.
+const STALLED_MS = 400;
 
 /**
- * Sends requests through fetch. fetch cannot be given an address, so it serves slot 0 of a name, and the client's own
- * connections serve the other slots.
+ * Sends requests through fetch. fetch cannot be given an address, so it serves a name's first address (slot 0), and the
+ * client's own connections serve the name's other addresses.
  */
 export class Fetcher implements Network {
   private readonly own: Connections;
   private readonly addresses: AddressBook;
-  private readonly peers: Map<string, Peer>; // by endpoint
+  private readonly peers: Map<string, Peer>; // where fetch connects, by endpoint
   private active = 0;
-  private worked = false; // a request through fetch has succeeded
+  private worked = false; // whether a request through fetch has succeeded
   private warned = false;
 
   /** fetch has no option for TLS files, so with them, HTTPS requests use node:https. */
@@ -33,7 +35,8 @@ export class Fetcher implements Network {
     if (this.needsTlsFiles(base)) return this.own.exchange(base, message, attempt);
     if (attempt.slot) return this.atAnotherAddress(base, message, attempt);
     if (this.wouldAwaitResolver(base) || this.wouldAwaitHandshake(base)) {
-      // This can fail for lack of a CA or a credential that only the program's dispatcher has.
+      // Try the client's own connections, and fall back to fetch: only the program's dispatcher may have the CA or a
+      // credential.
       const response = await this.own.exchange(base, message, attempt).catch((error) => {
         if (attempt.sent || attempt.closed) throw error;
       });
@@ -57,14 +60,15 @@ export class Fetcher implements Network {
   slots(base: string): number {
     if (this.needsTlsFiles(base)) return this.own.slots(base);
     const peer = this.peers.get(base);
-    // Nothing would be gained for one machine, and the program's instrumentation and mocks would be bypassed.
+    // Use only fetch if the name is one machine's. Bypassing fetch would gain nothing, and skip the program's
+    // instrumentation and mocks.
     if (!peer || !this.addresses.namesSeveralMachines(peer.hostname)) return 1;
     if (!peer.address || !this.isDirect(peer)) return 1;
     this.addresses.putFirst(peer.hostname, peer.address);
     return this.own.slots(base);
   }
 
-  /** Affects only the client's own connections, because fetch cannot drop its idle connections. */
+  /** Distrusts the idle connections. Only the client's own are affected, because fetch cannot drop its idle ones. */
   suspect(): void {
     this.own.suspect();
   }
@@ -161,10 +165,11 @@ async function viaFetch(base: string, { method, path, headers, body }: Message, 
     method, headers: { ...headers }, body, signal: controller.signal, redirect: "error", window: null,
   });
   const header = (name: string): string | undefined => response.headers.get(name) ?? undefined;
-  const reader = response.body?.getReader?.(); // a replaced fetch may provide no stream
+  const reader = response.body?.getReader?.(); // a mock or other replacement of fetch may provide no stream
   if (!reader) return { status: response.status, header, body: await response.text() };
 
-  // With those options, the signal no longer reaches the body after a garbage collection (nodejs/undici#4627).
+  // Cancel the body directly. With `redirect: "error"` and `window: null`, the signal no longer reaches the body after
+  // a garbage collection (nodejs/undici#4627).
   attempt.onClose(() => void reader.cancel().catch(() => undefined));
   const chunks: Uint8Array[] = [];
   for (let read = await reader.read(); !read.done; read = await reader.read()) chunks.push(read.value);

@@ -13,6 +13,6 @@ function fileLimit(): number {
   try {
     return Number(/^Max open files +(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"))?.[1] ?? DEFAULT_LIMIT);
   } catch {
-    return DEFAULT_LIMIT; // not Linux
+    return DEFAULT_LIMIT; // only Linux shows the limit in /proc
   }
 }

@@ -2,10 +2,11 @@
 // Times are in milliseconds.
 
 const SLOW_RESPONSE = 250;
-const FULL_BUDGET = 10; // how many retries and hedges can be in vain before they are throttled
-const MEMORY = 30_000; // how long the latency and the budget are kept without an update
-const PROBE_INTERVAL = 500; // how often a write is sent although it seems hopeless, to notice a recovery
-const STALE_AFTER = 4000; // how long an idle client still refuses writes because of its last sample
+const FULL_BUDGET = 10; // the retry budget: how many retries and hedges of failed calls are allowed before throttling
+const MEMORY = 30_000; // how long the measured latency and the used retry budget are kept without an update
+// The time between writes that are sent although they will probably time out, to notice a recovery.
+const PROBE_INTERVAL = 500;
+const STALE_AFTER = 4000; // how long an idle client still refuses writes because its last response was slow
 
 export interface Condition {
   /** A recent peak of the response time. */
@@ -22,12 +23,14 @@ export class Health {
   /** The endpoint at which calls begin. */
   preferred = 0;
   /**
-   * The number of endpoints that the user gave, which come first. The others are further addresses, perhaps of one load
-   * balancer.
+   * The number of endpoints that the user listed, which come first. Any further endpoints are other addresses of their
+   * names, perhaps of one load balancer.
    */
   readonly listed: number;
   private lastWrite = 0; // when an attempt of a write last began
-  private lastProbe = -Infinity; // when a hopeless write last began; reset once it or a later call is settled
+  // When a write with less time left than `sustained` last began, to probe for a recovery. It is reset once that write
+  // or a later call is settled.
+  private lastProbe = -Infinity;
   private readonly condition: Condition = { latency: 0, sustained: 0, budget: FULL_BUDGET };
   private slowSince = Infinity; // when the current run of slow responses began or was rechecked
   private sampled = 0;
@@ -57,8 +60,8 @@ export class Health {
   }
 
   /**
-   * Records an attempt of a write. Only a hopeless write counts as a probe, because any other write may be slow just
-   * because it is large.
+   * Records that an attempt of a write begins. It is `hopeless` if it has less time left than responses take. Only a
+   * hopeless write counts as a probe for a recovery, because any other write may be slow just because it is large.
    */
   wrote(now: number, hopeless: boolean): void {
     this.lastWrite = now;
@@ -71,7 +74,7 @@ export class Health {
     return this.condition;
   }
 
-  /** Reports whether it is time for one call to hedge regardless of the latency: only its endpoint may be slow. */
+  /** Reports whether one call should hedge early despite the high latency, in case only its endpoint is slow. */
   recheck(now: number): boolean {
     const due = now - this.slowSince >= MEMORY;
     if (due) this.slowSince = now;

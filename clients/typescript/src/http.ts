@@ -13,7 +13,7 @@ export interface Request<T> {
   body?: object;
   idempotencyKey?: string;
   waitMs?: number;
-  /** Whether the node is asked to wait. Otherwise the wait only outlasts an outage. */
+  /** Whether the node is asked to wait. Otherwise `waitMs` only prolongs the client's retries, to outlast an outage. */
   queues?: boolean;
   /**
    * Decodes a response, or throws if it does not match the request. `sent` was started when the attempt that received
@@ -30,8 +30,8 @@ export class Failure implements Verdict {
 }
 
 /**
- * These refusals take every earlier attempt into account. A node can send other refusals before it has looked up the
- * idempotency key.
+ * The error codes that settle a call, because the node has taken every earlier attempt into account. A node can send
+ * other refusals before it has looked up the idempotency key.
  */
 const DECIDED = [
   "lease-held", "lease-lost", "not-held", "session-lost", "sequence-exists", "sequence-frozen", "idempotency-mismatch",
@@ -43,7 +43,7 @@ const NOT_SENT =
 
 /** Makes single attempts, and decides what their failures prove. */
 export class Transport {
-  private readonly clusterIds = new Map<string, string>(); // by endpoint
+  private readonly clusterIds = new Map<string, string>(); // the cluster ID that each endpoint last reported
   private readonly warned = new Set<string>();
 
   constructor(readonly network: Network, readonly key: Key) {}
@@ -76,9 +76,9 @@ export class Transport {
       const refusal = fromProblem(JSON.parse(text));
       if (refusal) return this.classify(refusal, response);
     } catch {
-      // Reported below.
+      // A body that cannot be decoded is reported below, as not coming from a node.
     }
-    // A proxy may have forwarded the request before it failed.
+    // Except after a 3xx or 4xx, the outcome is unknown: a proxy may have forwarded the request before it failed.
     const kind = status >= 300 && status < 500 ? Unavailable : OutcomeUnknown;
     return notFromNode(new kind(`HTTP ${status} response from ${base} is not from a Highwater node`), response);
   }
@@ -88,13 +88,13 @@ export class Transport {
     if (problem?.reason === "wait-again") return new Failure("queued", error, 0, problem.queue_position ?? 0);
     if (DECIDED.includes(code)) return new Failure("decided", error);
     if (code === "unauthenticated" && this.key.path) {
-      this.key.expire(); // the file may have been replaced
+      this.key.expire(); // read the key's file again, because it may have been replaced
       return new Failure("key-refused", error);
     }
     if (code === "unauthenticated") return new Failure("key-unknown", error);
     if (code === "forbidden") return new Failure("denied", error);
     if (code === "outcome-unknown" || (response.status === 503 && problem?.applied !== "no")) {
-      // Retry-After does not count: the node has lost its leader, and holds the next attempt until a leader is elected.
+      // Ignore Retry-After: the node has lost its leader, and itself delays the next attempt until a leader is elected.
       return new Failure("unknown", error);
     }
     const outcome = code === "too-busy" ? "busy" : response.status === 503 ? "unavailable" : "rejected";

@@ -20,10 +20,11 @@ export class Key {
     const path = apiKeyFile || ((apiKey ?? null) === null && !this.value && env.HIGHWATER_API_KEY_FILE?.trim());
     if (path) {
       try {
-        this.path = resolve(path); // keeps symbolic links, which Kubernetes redirects
+        // Symbolic links are not resolved, because Kubernetes replaces the file by redirecting a link.
+        this.path = resolve(path);
         this.value = read(this.path);
       } catch (error) {
-        // The path is left out, in case it is the key itself.
+        // The error omits the path, in case the user has passed the API key itself as the path.
         const { code, message } = error as Error & { code?: string };
         const field = apiKeyFile ? "apiKeyFile" : "HIGHWATER_API_KEY_FILE";
         throw new BadRequest(`${field} must name a file with an API key or a token: ${code ?? message}`);
@@ -38,9 +39,9 @@ export class Key {
     if (this.path && monotonicMs() - this.readAt >= MAX_AGE_MS) {
       this.readAt = monotonicMs();
       try {
-        if (statSync(this.path).isFile()) this.value = read(this.path); // a pipe would block
+        if (statSync(this.path).isFile()) this.value = read(this.path); // read only a regular file: a pipe would block
       } catch {
-        // The next read may succeed.
+        // Keep the previous key. The next read of the file may succeed.
       }
     }
     return this.value;
@@ -54,7 +55,7 @@ export class Key {
 
 function read(path: string): string {
   const bytes = readFileSync(path, "latin1");
-  // A key is ASCII, so UTF-16 only adds zero bytes to it.
+  // Decode a UTF-16 file by dropping its byte order mark and zero bytes, which suffices because a key is ASCII.
   const text = /^(\xFF\xFE|\xFE\xFF)/.test(bytes) ? bytes.slice(2).split("\0").join("") : bytes;
   const key = text.replace(/^\xEF\xBB\xBF/, "").trim().replace(/^(["'])(.*)\1$/, "$2");
   if (bytes.length > MAX_SIZE || !/^[!-~]+$/.test(key)) {

@@ -10,7 +10,7 @@ export class Lane {
     this.admit();
   }
 
-  /** Frees the job's place, if it still has one. */
+  /** Removes a job, whether it has started or is still queued, and starts the jobs that then fit the limit. */
   leave(job: () => void): void {
     this.queued.delete(job);
     this.active.delete(job);

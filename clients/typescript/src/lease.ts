@@ -28,7 +28,7 @@ export class Lease {
   transactions = 0;
   private late = false;
   private readonly maxHold?: { ms: number; since: Stopwatch };
-  // A signal and an error's stack trace are expensive, so neither is created until the holder asks.
+  // An AbortSignal and an error's stack trace are expensive, so neither is created until the holder reads them.
   private controller?: AbortController;
   private reason?: () => unknown;
   private ended?: () => LeaseLost;
@@ -81,7 +81,7 @@ export class Lease {
     return !this.ended;
   }
 
-  /** @internal Returns the loss if `maxHoldMs` has passed. */
+  /** @internal Returns a LeaseLost if `maxHoldMs` has run out, and otherwise undefined. */
   reachedLimit(): LeaseLost | undefined {
     const { maxHold, resource } = this;
     if (!maxHold || maxHold.since.elapsedMs() < maxHold.ms) return undefined;

@@ -3,16 +3,16 @@ import { setImmediate } from "./clock.js";
 const PER_TURN = 4;
 
 /**
- * Lets a few attempts of waits start in each turn of the event loop, so that a turn is short even if CPU time is
- * scarce. Many at once would delay renewals, and each other until all were hedged. Attempts that continue a wait go
- * before new waits, so that a waiter keeps its place.
+ * Lets only a few attempts of waiting acquires start in each turn of the event loop, so that a turn is short even if
+ * CPU time is scarce. Many at once would delay renewals, and would delay each other until all were hedged. Attempts
+ * that continue a wait go before new waits, so that a waiter keeps its position in the cluster's queue.
  */
 export class Pacer {
   private started = 0; // the attempts that have started in this turn
   private readonly continuing = new Set<() => void>();
   private readonly fresh = new Set<() => void>();
 
-  /** Calls `start` now or in a later turn. */
+  /** Calls `start` now or in a later turn of the event loop. A `continuing` wait goes before new waits. */
   enter(start: () => void, continuing: boolean): void {
     (continuing ? this.continuing : this.fresh).add(start);
     this.admit();

@@ -24,7 +24,7 @@ interface Event {
 }
 
 const peers = new Map<string, Peer>(); // by origin
-const channels: object[] = []; // a channel without a reference would be garbage collected
+const channels: object[] = []; // keeps the diagnostics channels from being garbage collected
 
 export function peerOf(endpoint: string): Peer {
   const { origin, protocol, hostname, port } = new URL(endpoint);
@@ -38,19 +38,20 @@ export function peerOf(endpoint: string): Peer {
 function observe(): void {
   const peerFor = ({ protocol, host }: Event["connectParams"]): Peer | undefined => peers.get(`${protocol}//${host}`);
   let next: Peer | undefined; // the peer for which fetch is about to create a socket
-  let latest = { tunnelled: false }; // the connection that fetch has begun last
+  let latest = { tunnelled: false }; // the latest connection that fetch has begun
   listen("undici:client:beforeConnect", ({ connectParams }) => {
     next = peerFor(connectParams);
     const connection = latest = { tunnelled: false };
     void Promise.resolve().then(() => {
-      next = undefined; // a later socket belongs to another library
+      next = undefined; // fetch creates its socket at once, so a later socket belongs to another library
       if (!connection.tunnelled) for (const notify of connecting) notify(connectParams.hostname);
     });
   });
   listen("undici:request:create", ({ request }) => {
     if (request.method === "CONNECT") latest.tunnelled = true;
   });
-  // A frozen node never completes a TLS handshake, so fetch does not report that connection.
+  // Watch the sockets themselves, because fetch reports a connection only after its TLS handshake, which a frozen node
+  // never completes.
   listen("net.client.socket", ({ socket }) => {
     const peer = next;
     next = undefined;
@@ -61,7 +62,8 @@ function observe(): void {
     for (const event of ["secureConnect", "close"]) socket.once(event, () => peer.opening.delete(socket));
   });
   listen("undici:client:connected", ({ connectParams, socket }) => record(peerFor(connectParams), socket));
-  // A connection can be older than the client.
+  // Also note the address at each request, because fetch may reuse a connection that it opened before the client
+  // existed.
   listen("undici:client:sendHeaders", ({ request, socket }) => record(peers.get(String(request.origin)), socket));
 }
 

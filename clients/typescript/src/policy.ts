@@ -4,12 +4,13 @@
 import type { Condition, Health } from "./health.js";
 
 const HEDGE_DELAY = 500, LONG_HEDGE_DELAY = 4000, MAX_HEDGE_DELAY = 8000;
-export const MIN_DELAY = 100; // the least to which a short timeout reduces a delay
+export const MIN_DELAY = 100; // the shortest that a delay gets when it is scaled down to fit a short timeout
 const MIN_BACKOFF = 25, MAX_BACKOFF = 1000;
 // A call with less than SHORT_TIMEOUT cannot afford the Retry-After that nodes send during a failover.
 const SHORT_TIMEOUT = 4000, NODE_RETRY_AFTER = 1000;
-const BRIEF_RETRY_AFTER = 4000; // short enough for a waiter to keep its place, and for a release to be tried again
-const MIN_NODES = 3; // how many nodes to expect behind fewer endpoints, which may be load balancers
+// The cap on a Retry-After that must be short: for a waiter to stay queued, or for a release to be tried again.
+const BRIEF_RETRY_AFTER = 4000;
+const MIN_NODES = 3; // the number of nodes to assume if fewer endpoints are listed, which may be load balancers
 const KEY_GRACE = 10_000; // how long a call continues after 401s while its key may yet be accepted
 const HOUR = 3_600_000;
 
@@ -41,17 +42,19 @@ export interface Plan {
   number: number;
   endpoint: number;
   sent: number;
-  /** The attempt follows a failure or silence, unlike a first attempt or a refresh. */
+  /**
+   * Whether an earlier attempt failed or got no response. False for a first attempt, and for a wait's routine repeat.
+   */
   retry?: boolean;
-  /** The attempt follows silence. */
+  /** Whether the previous attempt is still open, without a response. */
   hedge?: boolean;
   /** The attempt needs a new connection: behind a TCP balancer, all idle connections may lead to a failed node. */
   reconnect?: boolean;
 }
 
 /**
- * Returns the time between the refreshes or polls of a wait. Each is a write, so the interval grows with the number of
- * waiters.
+ * Returns the time after which a waiting acquire is sent again, to refresh it at its node or to poll. Each repeat is a
+ * write, so the interval grows with the number of waiters.
  */
 export function refreshInterval(waiters: number): number {
   return Math.min(Math.max(1000, 5 * waiters), 30_000);
@@ -66,29 +69,29 @@ export function nextBackoff(backoff: number): number {
  * `failed`. Unless the call is settled, the driver calls `giveUp` when it is `over` or its caller has left.
  */
 export class Schedule {
-  /** The number of the client's waits at the cluster. The driver keeps it current. */
+  /** How many of the client's acquires are waiting at the cluster. failover.ts keeps this current. */
   waiters = 0;
   /** When the next attempt starts, or Infinity. */
   due: number;
-  /** The call ends with its latest failure, whatever other attempts do. */
+  /** Whether the call ends with its latest failure, whatever its open attempts return. */
   refused = false;
-  /** An attempt that has ended may have been applied. */
+  /** Whether an attempt that has ended may have been applied. */
   endedInDoubt = false;
 
   private newest: Plan;
   private open: Plan[] = [];
   private failOver = false; // the next attempt goes to the next endpoint
-  private avoided = false; // the call has steered other calls away from an endpoint
+  private avoided = false; // whether this call has failed over, which moves the client's preferred endpoint
 
   // The fields below are reset when a node confirms that the wait is queued.
   private since: number;
   private failovers = 0;
-  private refusals = 0; // "busy" responses and 401s
+  private refusals = 0; // the number of "busy" responses and 401s
   private readonly refusers = new Set<number>(); // the endpoints that have sent a 401
-  private oldKeyUntil = 0; // the last attempt that began before the first 401
+  private oldKeyUntil = 0; // the number of the last attempt that began before the first 401
   private backoff = 0;
-  private retryAfter = 0; // the longest Retry-After of this round
-  private brief = false; // a failure of this round asked for at most BRIEF_RETRY_AFTER
+  private retryAfter = 0; // the longest Retry-After in this round of the endpoints
+  private brief = false; // whether a failure in this round had a Retry-After of at most BRIEF_RETRY_AFTER
 
   /** `timeout` includes any wait. `patience` is the longer hedge delay of a call whose duplicates have a cost. */
   constructor(
@@ -133,7 +136,7 @@ export class Schedule {
     this.health.refund();
   }
 
-  /** Records any other result of an attempt. */
+  /** Records an attempt that neither succeeded nor was "decided", and schedules the next attempt, if any. */
   failed(now: number, plan: Plan, { outcome, retryAfter, position }: Verdict): void {
     this.open = this.open.filter((other) => other !== plan);
     this.endedInDoubt ||= outcome === "unknown" || outcome === "queued";
@@ -148,13 +151,14 @@ export class Schedule {
 
     if (this.final(now, outcome)) {
       this.due = Infinity;
-      // A read has no outcome to learn, and a waiter without a valid key could not renew its lease.
+      // End a read, or a wait whose key was refused, without awaiting the open attempts. A read has no outcome to
+      // learn, and a waiter without a valid key could not renew its lease.
       const blamesKey = ["denied", "key-unknown", "key-refused"].includes(outcome);
       this.refused = this.kind === "read" || (this.kind === "wait" && blamesKey);
     } else if (outcome === "queued") {
       this.refreshIn(now, this.newestOpen ? refreshInterval(Math.max(position, this.waiters)) : MIN_BACKOFF);
     } else if (plan !== this.newest) {
-      // Already hedged.
+      // A newer attempt has already been sent, so this failure starts none.
     } else if ((this.failovers + 1) % this.health.endpoints) {
       this.failOverIn(now, 0);
     } else {
@@ -181,7 +185,8 @@ export class Schedule {
   }
 
   private hedgeDelay(now: number, condition: Condition): number {
-    // An eighth leaves time for several attempts: a load balancer may pick the failed node more than once.
+    // Usually hedge after at most an eighth of the timeout, which leaves time for several attempts: a load balancer may
+    // pick the failed node more than once.
     const delay = this.reachedMajority()
       ? Math.min(LONG_HEDGE_DELAY, this.share(3))
       : Math.min(Math.max(HEDGE_DELAY, (now - this.since) / 2), LONG_HEDGE_DELAY, this.share(8));
@@ -206,12 +211,15 @@ export class Schedule {
     const { endpoints } = this.health, waits = this.kind === "wait";
     switch (outcome) {
       case "busy":
-        // An overload is worth waiting out to learn what became of another attempt. Waits are limited per node.
+        // Retry a busy response if another attempt may have been applied, to learn its outcome. A waiting acquire also
+        // tries the other nodes, because the limit on waits is per node.
         return !this.inDoubt && (!waits || this.refusals >= Math.max(endpoints, MIN_NODES));
       case "key-unknown":
       case "key-refused": {
-        const triedAll = this.refusals > endpoints; // with a key that was read after the first refusal
-        const minority = 2 * this.refusers.size < endpoints; // the others may be electing a leader
+        // Whether every endpoint has had its turn with a key that was read after the first 401.
+        const triedAll = this.refusals > endpoints;
+        // Whether only a minority has sent a 401. The other endpoints may be electing a leader.
+        const minority = 2 * this.refusers.size < endpoints;
         const awaitsFile = outcome === "key-refused" && waits && this.inDoubt;
         const mayBeQueued = waits && this.open.some((plan) => !this.refusers.has(plan.endpoint));
         const inGrace = (minority || awaitsFile || mayBeQueued) && now - this.since < KEY_GRACE;
@@ -238,7 +246,7 @@ export class Schedule {
     return !budget && (this.kind === "read" || this.kind === "write");
   }
 
-  /** Whether the call's duration shows the latency of a commit. */
+  /** Whether the call's duration measures the cluster's latency for writes. That of a read or a wait does not. */
   private get sampled(): boolean {
     return this.kind !== "read" && this.kind !== "wait";
   }

@@ -5,7 +5,8 @@ import { HighwaterError } from "./errors.js";
 import { MAX_ATTEMPT_MS, type Sender } from "./failover.js";
 import { type Lease, MARGIN } from "./lease.js";
 
-const TICK_MS = 50; // the clock is polled because timers do not count system suspend
+// The time between readings of the clock, which is polled because timers do not count system suspend.
+const TICK_MS = 50;
 export const DUE = 3 / 4; // a lease is renewed when this much of its TTL is left
 const NEARLY_DUE = 7 / 8; // a lease with this much of its TTL left is renewed early if it can share a request
 
@@ -26,7 +27,9 @@ export class Renewer {
     this.leases.add(lease);
   }
 
-  /** Stops at once instead of at the next tick. No lease may be held. */
+  /**
+   * Stops the timer and the renewals in progress now, instead of at the next tick. Call it only if no lease is held.
+   */
   stop(): void {
     this.leases.clear();
     clearInterval(this.timer);
@@ -52,7 +55,7 @@ export class Renewer {
   private async renew(leases: Lease[]): Promise<void> {
     for (const lease of leases) this.renewing.add(lease);
     const grants = leases.map((lease) => lease.grant);
-    // The call lasts as long as it can still save a lease, but no longer than the shortest TTL allows.
+    // Retry the renewal for as long as it can still save a lease, but no longer than the shortest TTL allows.
     const paceMs = Math.min(...grants.map(({ ttlMs }) => (DUE - MARGIN) * ttlMs), MAX_ATTEMPT_MS);
     const timeoutMs = Math.ceil(Math.min(Math.max(...grants.map(usableMs), TICK_MS), paceMs));
     const signal = this.needed ??= new Cancellation();

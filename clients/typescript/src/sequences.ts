@@ -4,7 +4,7 @@ import * as api from "./api.js";
 import { BadRequest, HighwaterError, PREFIX } from "./errors.js";
 import type { Request } from "./http.js";
 
-/** The largest value of `above`, which leaves one value to issue. */
+/** The largest value of `above`, which leaves the sequence one value to issue. */
 export const MAX_ABOVE = 1e15 - 2;
 
 type Send = <T>(request: Request<T>) => Promise<T>;
@@ -17,7 +17,7 @@ export async function ensure(send: Send, name: string, above: number): Promise<v
     } catch (error) {
       rethrowUnless("sequence-exists", error);
     }
-    state = await send(api.getSequence(name)); // another process has started it
+    state = await send(api.getSequence(name)); // another process has started the sequence first
   }
   const next = state.last === null ? state.first : state.last + 1;
   if (next === undefined || next > above) return;

@@ -8,8 +8,8 @@ import type { Lease } from "./lease.js";
 import { isConflict, MysqlGuard } from "./mysql.js";
 
 /**
- * Ends a transaction in which `work` has not started. Its cause is the error to report if no later transaction
- * succeeds.
+ * Thrown to roll back a transaction in which `work` has not started, and to begin another. Its cause is the error to
+ * report if no later transaction succeeds.
  */
 export class BeginAgain extends Error {}
 
@@ -71,7 +71,7 @@ export function onPostgres(run: Run, isSealed: boolean, leases: Lease[]): Statem
 export function onMysql(run: Run, database: string, leases: Lease[]): Statements {
   const guard = new MysqlGuard(run, database, leases);
   return {
-    // Two transactions that raise a mark at the same moment can deadlock, even with the same token.
+    // Begin again after a conflict: two transactions that raise a mark at once can deadlock, even with the same token.
     open: () => guard.claim().catch((cause) => {
       throw isConflict(cause) ? new BeginAgain("", { cause }) : cause;
     }),

@@ -44,14 +44,15 @@ export class TlsFiles {
       const pem = { ...this.pem };
       for (const name of names) {
         const path = this.paths[name];
-        if (path && statSync(path).isFile()) pem[name] = readPem(name, path); // a pipe would block
+        // Read only a regular file, because a pipe would block.
+        if (path && statSync(path).isFile()) pem[name] = readPem(name, path);
       }
       if (names.every((name) => pem[name] === this.pem[name])) return;
       if (pem.ca && pem.ca !== this.pem.ca) checkBundle(pem.ca);
       this.context = createSecureContext(pem);
       this.pem = pem;
     } catch {
-      // The files may be half replaced. The next connection reads them again.
+      // Keep the previous TLS context, because the files may be half replaced. The next connection reads them again.
     }
   }
 }
@@ -74,7 +75,7 @@ function readPem(field: string, path: string | undefined): string | undefined {
   try {
     pem = readFileSync(path, "utf8").replace(/\uFEFF/g, "");
   } catch (error) {
-    // The path is left out, in case it is the key itself.
+    // The error omits the path, in case the user has passed the private key itself as the path.
     throw new BadRequest(`${field} must be the path of a readable PEM file: ${(error as { code: string }).code}`);
   }
   if (!pem.includes("-----BEGIN ")) throw new BadRequest(`${field} must be a PEM file`);

@@ -30,7 +30,10 @@ export function milliseconds(field: string, value: number, least: number): numbe
   return Math.round(value);
 }
 
-/** Validates the limit, and returns Infinity for none. It can exceed a day, because the cluster never sees it. */
+/**
+ * Validates the option `maxHoldMs`, and returns it, or Infinity for no limit. Unlike other durations, it can exceed a
+ * day, because the cluster never sees it.
+ */
 export function maxHoldMs(value: number): number {
   if (typeof value !== "number" || !(value >= 0)) {
     throw new BadRequest(`maxHoldMs must be a positive number, or 0 for no limit, not ${describe(value)}`);
@@ -80,7 +83,7 @@ export function work(value: unknown): void {
   if (tag(value).endsWith("GeneratorFunction")) throw new BadRequest(LAZY);
 }
 
-/** Rejects a callback's result that stands for work not yet done. */
+/** Returns a callback's result, or throws if it is an async generator, whose body would run only after the callback. */
 export function finished<T>(result: T): T {
   if (tag(result) === "AsyncGenerator") throw new BadRequest(LAZY);
   return result;
@@ -90,13 +93,13 @@ function tag(value: unknown): string {
   return Object.prototype.toString.call(value).slice("[object ".length, -1);
 }
 
-/** Returns a number's value, or any other value's type. */
+/** Describes an invalid argument for an error message: a number by its value, and anything else by its type. */
 export function describe(value: unknown): string {
   if (typeof value === "number" || value === null || value === undefined) return String(value);
   return `a value of type ${typeof value === "object" ? value.constructor?.name ?? "object" : typeof value}`;
 }
 
-/** Returns a copy, because every attempt must send the same body. */
+/** Validates a lease's metadata, and returns a copy, because every attempt must send the same body. */
 export function metadata(value: unknown): unknown {
   try {
     return JSON.parse(JSON.stringify(value ?? null)) ?? undefined;

@@ -1,31 +1,34 @@
-// Decides which of a client's waits are at the cluster. The others wait here, in order of arrival for each name.
+// Limits how many of a client's waiting acquires are in the cluster's queues at once. The others wait here, in order of
+// arrival for each resource or pool. A "place" is the permission to queue at the cluster.
 
 import { offAbort, onAbort, type Signal } from "./abort.js";
 import { clearTimeout, setTimeout } from "./clock.js";
 import { shareOfFiles } from "./files.js";
 import { refreshInterval } from "./policy.js";
 
-const MAX_PER_NAME = 32; // each wait at the cluster costs a connection and a write per second
-const FILES_PER_WAIT = 12; // a wait has several connections during a failover, and other requests need some too
+const MAX_PER_NAME = 32; // the most waits at the cluster per resource; each costs a connection and a write per second
+// The file descriptors to allow for each wait that is queued at the cluster. A wait has several connections during a
+// failover, and other requests need descriptors too.
+const FILES_PER_WAIT = 12;
 
-/** The waits that compete for the same resources. */
+/** The waiting acquires for one resource or pool. `admitted` counts those that may queue at the cluster. */
 interface Line {
   key: string;
   admitted: number;
   waiting: Set<Ticket>;
 }
 
-/** One wait. */
+/** A waiting acquire's position in the client. Once it is `admitted`, the acquire may join the cluster's queue. */
 export class Ticket {
   admitted = false;
-  /** Ends the current `change`. */
+  /** Resolves the promise that `change` last returned. */
   wake?: () => void;
 
   constructor(readonly line: Line) {}
 
   /**
-   * Whether the wait must poll. If other names have taken all places, the first wait of a line polls, because its
-   * resource may be free.
+   * Whether the wait must poll the cluster without queueing. The first wait for a resource polls while waits for other
+   * resources fill the client's limit, because its resource may be free.
    */
   get polls(): boolean {
     return !this.line.admitted && first(this.line.waiting) === this;
@@ -48,18 +51,21 @@ export class Ticket {
 
 export class WaitRoom {
   private readonly lines = new Map<string, Line>();
-  /** The lines that lack only a free place, in the order in which they get places. */
+  /** The lines whose first wait is admitted as soon as the client is below its limit on waits, in that order. */
   private readonly turns = new Set<Line>();
   private admitted = 0;
 
-  /** `places` is for all names together. The default depends on the process's limit on open files. */
+  /**
+   * `places` limits the waits at the cluster, for all resources together. Its default depends on the process's limit on
+   * open files.
+   */
   constructor(private places?: number) {}
 
   get pollIntervalMs(): number {
     return refreshInterval(this.turns.size);
   }
 
-  /** Adds a wait to the end of its line. The caller must call `leave`. */
+  /** Adds a wait to the end of the line that `key` names, and returns its ticket. The caller must call `leave`. */
   enter(key: string): Ticket {
     const line = this.lines.get(key) ?? { key, admitted: 0, waiting: new Set() };
     const ticket = new Ticket(line);
@@ -80,10 +86,10 @@ export class WaitRoom {
     this.update(line);
     if (line.admitted) return;
     if (!line.waiting.size) this.lines.delete(line.key);
-    else if (wasFirst) first(line.waiting).wake?.(); // the new first wait must poll now
+    else if (wasFirst) first(line.waiting).wake?.(); // the line's new first wait must start to poll the cluster
   }
 
-  /** Gives out the free places after a change to a line. */
+  /** Admits as many waits as the limit allows, after a wait has entered or left a line. */
   private update(changed: Line): void {
     const places = this.places ??= shareOfFiles(FILES_PER_WAIT);
     this.updateTurn(changed, places);
@@ -100,8 +106,8 @@ export class WaitRoom {
   }
 
   private updateTurn(line: Line, places: number): void {
-    // A quarter of the places is kept for names that have none. Otherwise a few long lines would force all other names
-    // to poll.
+    // A quarter of the limit on waits is kept for resources that have no wait at the cluster yet. Otherwise the waits
+    // for a few resources would force all others to poll.
     const mayGrow = line.admitted < MAX_PER_NAME && this.admitted < 0.75 * places;
     if (line.waiting.size && (mayGrow || !line.admitted)) this.turns.add(line);
     else this.turns.delete(line);

@@ -4,11 +4,11 @@
 import { channel } from "node:diagnostics_channel";
 
 export interface Progress {
-  /** The number of attempts that the HTTP library has accepted, and will report on. */
+  /** The number of attempts that the HTTP library has accepted, and whose sending it will therefore report. */
   observed: number;
   /**
-   * Whether fetch has reported an attempt. During a TLS handshake fetch accepts no further attempt, but it reports
-   * every attempt that it sends.
+   * Whether fetch has reported any attempt of this request on the diagnostics channels. During a TLS handshake fetch
+   * accepts no further attempt, but it reports every attempt that it sends.
    */
   fetchReports: boolean;
   written: boolean;
@@ -28,7 +28,7 @@ function listen(name: string, update: (progress: Progress) => void): object {
   return source;
 }
 
-const channels: object[] = []; // a channel without a reference would be garbage collected
+const channels: object[] = []; // keeps the diagnostics channels from being garbage collected
 
 export function watch(key: string): Progress {
   if (!channels.length) channels.push(
@@ -37,7 +37,8 @@ export function watch(key: string): Progress {
       progress.fetchReports = true;
     }),
     listen("undici:client:sendHeaders", (progress) => (progress.written = true)),
-    listen("undici:request:bodySent", (progress) => (progress.written = true)), // the only report for some HTTP/2
+    // For some HTTP/2 requests, this is the only sign that they were sent.
+    listen("undici:request:bodySent", (progress) => (progress.written = true)),
   );
   const progress = { observed: 0, fetchReports: false, written: false };
   watched.set(key, progress);
