@@ -52,7 +52,7 @@ public interface Client extends AutoCloseable {
    * recorded, a warning is logged, and another host may repeat the run.
    *
    * @param run the name of this run, such as today's date
-   * @param options the terms of the lease, with a wait that covers the other hosts' attempts, and
+   * @param options the terms of the lease, with a wait longer than the other hosts' attempts, and
    *     without a minimum hold, a limit or a reservation
    * @throws LeaseHeldException if the wait ran out, and no host has succeeded yet
    * @throws LeaseLostException if the lease was lost before the work returned
@@ -73,7 +73,7 @@ public interface Client extends AutoCloseable {
    * Takes a resource for a job that has yet to start, and returns the token for that job's {@link
    * HoldOptions#replacing(long)}. Never write with this token.
    *
-   * @param ttl 1 s to 24 h. Nobody renews a reservation, so it must cover the job's time in its
+   * @param ttl 1 s to 24 h. Nobody renews a reservation, so it must exceed the job's time in its
    *     queue
    * @param holder the holder's name, or null for the client's
    * @param metadata JSON to store with the reservation, as for {@link HoldOptions#metadata(Map)}

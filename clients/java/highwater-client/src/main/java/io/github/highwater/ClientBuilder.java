@@ -206,7 +206,8 @@ public final class ClientBuilder {
   }
 
   private static String process() {
-    Path kernel = Path.of("/proc/sys/kernel/hostname"); // needs no resolver, unlike InetAddress
+    // Prefer this file for the host's name, because InetAddress needs a working resolver.
+    Path kernel = Path.of("/proc/sys/kernel/hostname");
     String host;
     try {
       host =

@@ -50,7 +50,7 @@ public final class ApiKey {
     return value;
   }
 
-  /** Makes the next request read the file. Returns false if the key has no file. */
+  /** Makes the next request read the key's file again. Returns false if the key has no file. */
   boolean expire() {
     readAt = Double.NEGATIVE_INFINITY;
     return file != null;

@@ -20,12 +20,12 @@ import java.util.function.Consumer;
  * Runs the attempts of one request on its Schedule. It adds queueing, timers, errors and events.
  */
 final class Call<T> {
-  // Longer than a node takes to report an unknown outcome.
+  // An attempt's time limit. It is longer than a node takes to report an unknown outcome.
   static final double MAX_ATTEMPT_MS = 16_000;
-  // Longer than a node holds a waiting request.
+  // The time limit of a waiting acquire's attempt. It is longer than a node keeps the request open.
   private static final double MAX_WAIT_ATTEMPT_MS = 75_000;
   private static final int MAX_OPEN_WAITING = 4;
-  // How long a wait keeps its place in the lane, which spreads out a burst of waits.
+  // How long a waiting acquire counts toward its Lane's limit, which spreads out a burst of waits.
   private static final double WAIT_PLACE_MS = 200;
   private static final double REFRESH_GRACE_MS = 5000;
 
@@ -43,7 +43,8 @@ final class Call<T> {
   private final Loop.Timer nextAttempt;
   private final Loop.Timer leaveLane;
   private final Runnable inTurn;
-  private final Map<Integer, Open> open = new LinkedHashMap<>(); // by number, oldest first
+  // The open attempts by number, oldest first.
+  private final Map<Integer, Open> open = new LinkedHashMap<>();
 
   private Schedule schedule; // null until the call leaves the client's queue
   private boolean started;
@@ -76,14 +77,17 @@ final class Call<T> {
     lane.enter(this);
   }
 
-  /** Starts the call when the lane has a place for it, unless too little time is left. */
+  /**
+   * Starts the call, unless too little time is left. The {@link Lane} calls this on admitting it.
+   */
   void begin() {
     double now = Loop.now();
     double queuedMs = Math.floor(now - began);
     double leftMs = limitMs - queuedMs;
     if (leftMs <= 0
         || (request.kind() == CallKind.WRITE && !cluster.health.admit(now, queuedMs, leftMs))) {
-      deadline.set(0); // ending the call here would recurse through the whole lane
+      // Fail through the timer. Ending the call here would recursively begin every queued call.
+      deadline.set(0);
       return;
     }
     if (waits) {
@@ -140,7 +144,7 @@ final class Call<T> {
     if (!waits) {
       cluster.openAttempts++;
     } else if (open.size() > MAX_OPEN_WAITING) {
-      // The oldest attempt stays open, in case the cluster is only slow.
+      // End the second oldest attempt. The oldest stays open, in case the cluster is only slow.
       List.copyOf(open.values()).get(1).exchange().timeOut();
     }
   }
@@ -230,7 +234,7 @@ final class Call<T> {
       cluster.waits--;
     }
     if (waits && result.error() == null) {
-      // A node gives up the grant of a waiter that disconnects.
+      // Keep the other attempts open, because a node abandons a grant if its waiter disconnects.
       open.values().forEach(one -> one.limit().cancel());
     } else {
       disconnect();

@@ -14,7 +14,8 @@ import java.util.function.BooleanSupplier;
 /** Blocks the application's threads, and wakes them when the client closes. Thread-safe. */
 public final class Callers {
   private final Set<Thread> parked = ConcurrentHashMap.newKeySet();
-  private final AtomicInteger users = new AtomicInteger(); // holds and unreleased leases
+  // The number of acquires in progress and unreleased leases, which closing waits for.
+  private final AtomicInteger users = new AtomicInteger();
   private volatile Promise<Boolean> drained; // null until the client is closing
   private volatile boolean stopped;
 
@@ -34,7 +35,10 @@ public final class Callers {
     }
   }
 
-  /** Returns the value, or null after the limit. Throws if the call is cancelled first. */
+  /**
+   * Waits for the promise and returns its value, or null after the limit. Throws if this thread is
+   * interrupted or the client closes first.
+   */
   <T> T await(Promise<T> promise, double limitMs) {
     park(() -> promise.poll() != null || cancelled(), limitMs);
     T value = promise.poll();
@@ -48,13 +52,16 @@ public final class Callers {
     await(new Promise<>(), ms);
   }
 
-  /** Waits for the loop despite cancellation, as cleanup must, until the client has stopped. */
+  /**
+   * Waits for a result from the I/O loop, even if the call is cancelled, as cleanup must. Fails
+   * only once the client has stopped.
+   */
   public <T> Result<T> join(Promise<Result<T>> promise) {
     park(() -> promise.poll() != null || stopped, Schedule.NEVER);
     return Objects.requireNonNullElseGet(promise.poll(), () -> Result.failed(closed()));
   }
 
-  /** Registers a user of the client. Closing waits for the matching {@link #leave}. */
+  /** Counts an operation or lease that closing must wait for, until the matching {@link #leave}. */
   void enter() {
     users.incrementAndGet();
   }
@@ -76,8 +83,8 @@ public final class Callers {
   }
 
   /**
-   * Waits for all users to leave, up to a limit, and then wakes any thread that is still waiting in
-   * {@link #join}.
+   * Waits, up to a limit, until each {@link #enter} has had its {@link #leave}, and then wakes any
+   * thread that is still waiting in {@link #join}.
    */
   void stop(double limitMs) {
     park(() -> users.get() == 0, limitMs);
@@ -93,7 +100,7 @@ public final class Callers {
     while (!until.getAsBoolean() && Loop.now() < end) {
       if (!thread.isInterrupted()) {
         LockSupport.parkNanos(this, (long) ((end - Loop.now()) * 1e6));
-      } else if (!until.getAsBoolean()) { // this wait ignores interrupts, but parking would not
+      } else if (!until.getAsBoolean()) { // clear the interrupt, or parking would spin
         interrupted = Thread.interrupted();
       }
     }

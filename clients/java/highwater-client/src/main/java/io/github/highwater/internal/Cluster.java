@@ -10,8 +10,9 @@ import java.util.function.Consumer;
 
 /** Sends requests to real nodes, and has the state that their calls share. */
 public final class Cluster implements Sender {
-  private static final int PLACES = 32; // calls in progress per lane
-  // A slow disk commits many writes in the same time as a few.
+  private static final int PLACES = 32; // the most calls in progress per Lane
+  // The most calls per Lane while the cluster is slow. A slow disk commits many writes in the same
+  // time as a few.
   private static final int PLACES_WHILE_SLOW = 128;
 
   final Context context;
@@ -39,7 +40,8 @@ public final class Cluster implements Sender {
 
   @Override
   public <T> Runnable send(Request<T> request, double timeoutMs, Consumer<Result<T>> done) {
-    // Batches limit the number of renewals and releases, but a withdrawal cannot be batched.
+    // Renewals and releases need no limit, because batching keeps them few. A withdrawal repeats an
+    // acquire and cannot be batched, so it has a limited lane of its own.
     Lane lane =
         switch (request.kind()) {
           case RENEWAL -> unpaced;
@@ -51,7 +53,7 @@ public final class Cluster implements Sender {
     return call::cancel;
   }
 
-  /** Lets the policy fail over among the addresses that the latest lookups have found. */
+  /** Lets calls fail over among the addresses that the latest name lookups have found. */
   void updateRoutes() {
     health.resize(routes.update());
   }

@@ -14,10 +14,13 @@ import java.util.Optional;
 
 /** The client. It sends requests to real nodes, or to the testing kit's cluster in memory. */
 public final class DefaultClient implements Client {
-  /** The timeout after a cancellation or a loss, when the cluster may be unreachable. */
+  /**
+   * The timeout of a release after a cancellation or a loss, when the cluster may be unreachable.
+   */
   static final double CLEANUP_MS = 3000;
 
-  // A wait has several connections during a failover, and other requests need some too.
+  // The file descriptors to allow for each wait that is queued at the cluster. A wait has several
+  // connections during a failover, and other requests need descriptors too.
   private static final int FILES_PER_WAIT = 12;
 
   final Context context;
@@ -152,7 +155,10 @@ public final class DefaultClient implements Client {
     return new Pending<>(context, sender, request, limitMs);
   }
 
-  /** Starts renewing a grant. Renewal stops when maxHold has passed, unless maxHold is zero. */
+  /**
+   * Returns a lease for a grant, and starts renewing it. Renewal stops when maxHold has passed,
+   * unless maxHold is zero.
+   */
   HeldLease adopt(Grant grant, Duration maxHold, Runnable afterRelease) {
     HeldLease adopted =
         new HeldLease(

@@ -24,7 +24,7 @@ final class FileLimit {
       Matcher line = Pattern.compile("Max open files +(\\d{1,9})").matcher(limits);
       return line.find() ? Integer.parseInt(line.group(1)) : DEFAULT;
     } catch (IOException e) {
-      return DEFAULT; // not Linux
+      return DEFAULT; // only Linux shows the limit in /proc
     }
   }
 }

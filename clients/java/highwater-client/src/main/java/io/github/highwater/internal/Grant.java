@@ -21,7 +21,8 @@ public record Grant(
   static final double NEARLY_DUE = 7 / 8.0;
   static final double DUE = 3 / 4.0;
   static final double LATE = 1 / 2.0;
-  // The lease counts as lost. The margin covers clock drift and the time to stop the work.
+  // With this fraction of its TTL left, a lease counts as lost. The margin allows for clock drift
+  // and for the time to stop the work.
   static final double MARGIN = 1 / 8.0;
 
   /** Returns the fraction of the TTL that is left. */

@@ -14,16 +14,17 @@ import java.util.function.Consumer;
 public final class HeldLease implements Lease {
   /** Gives a lease back to the cluster. */
   public interface Owner {
-    /** Returns false if the cluster reports that the lease had already ended. */
+    /** Releases the lease, and returns false if the cluster reports that it had already ended. */
     boolean release(HeldLease lease, boolean wasHeld);
   }
 
   private final Events events;
   private final Owner owner;
-  private final HoldLimit limit; // null for none
+  private final HoldLimit limit; // null if the hold has no maxHold
   private volatile Grant grant;
 
-  // The loop takes this lock, so it is not the lease's monitor, which the application could hold.
+  // A private lock, because the I/O loop takes it and the application could hold the lease's
+  // monitor.
   private final Object lock = new Object();
   private final List<Consumer<? super LeaseLostException>> lossActions = new ArrayList<>();
   private boolean handedOver;
@@ -95,8 +96,8 @@ public final class HeldLease implements Lease {
   }
 
   /**
-   * Sets an action that runs at each {@link #progress}, for a limit that is kept elsewhere.
-   * Replaces an earlier action.
+   * Sets an action that runs at each {@link #progress}, to restart a time limit that another class
+   * keeps, such as ShedLock's {@code lockAtMostFor}. Replaces an earlier action.
    */
   public void onProgress(Runnable action) {
     progressAction = action;
@@ -171,7 +172,10 @@ public final class HeldLease implements Lease {
     return grant;
   }
 
-  /** Checks the lease just before the caller receives it. From then on, the lease causes events. */
+  /**
+   * Checks the lease just before the caller receives it. Only from then on is the listener told of
+   * its late renewals and its loss.
+   */
   void handOver() {
     synchronized (lock) {
       check();

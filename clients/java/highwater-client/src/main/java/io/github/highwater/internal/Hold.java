@@ -27,9 +27,9 @@ final class Hold {
   private final HoldOptions options;
   private final double waitMs;
   private final double began = Loop.now();
-  private boolean replaces; // this try also ends a reservation
-  private boolean dropped; // the previous try lost its place in the queue
-  private RuntimeException setback; // why the previous try gave no lease
+  private boolean replaces; // whether the current acquire also ends a reservation
+  private boolean dropped; // whether a node dropped the previous acquire from its queue
+  private RuntimeException setback; // why the previous acquire gave no usable lease
 
   Hold(DefaultClient client, String name, HoldOptions options) {
     this.client = client;
@@ -55,7 +55,7 @@ final class Hold {
     }
   }
 
-  /** Returns the token of a lease that nobody renews. */
+  /** Acquires the resource without renewing it, and returns the reservation's token. */
   long reserve() {
     try {
       return acquire(0, (grant, afterRelease) -> grant.token());
@@ -71,17 +71,18 @@ final class Hold {
         "the lease on " + name + " ended before it could be used", cause);
   }
 
-  /** Returns null if the call should queue again. */
+  /** Acquires the lease once, and returns it, or null if the call should queue again. */
   private HeldLease tryOnce(boolean waits) {
     try {
-      // A replacement needs no place in the wait room, which may be full of the reservation's
-      // waiters.
+      // A job that replaces a reservation bypasses the WaitRoom, which other waits for the reserved
+      // resource may fill.
       return waits && !replaces ? waitInTurn() : acquire(waits ? leftMs() : 0);
     } catch (HighwaterException e) {
       if (waits && replaces && e instanceof LeaseHeldException) {
         return null;
       }
-      // An overload that refused a waiter's refreshes can also refuse its return.
+      // Once a node has dropped the waiter, also queue again after TooBusyException: the overload
+      // that caused the drop can also refuse the waiter's return.
       dropped = cutShortBy(e) || (dropped && e instanceof TooBusyException && leftMs() > SLACK_MS);
       if (!dropped && !(e instanceof LeaseLostException)) {
         if (e instanceof LeaseHeldException && isKeptOutByReservation(e)) {
@@ -100,7 +101,8 @@ final class Hold {
   }
 
   /**
-   * Waits at the cluster once there is a place, or tries without a wait once the limit has passed.
+   * Acquires the lease. It joins the cluster's queue once the {@link WaitRoom} admits it, or tries
+   * once without a wait if the time limit passes first.
    */
   private HeldLease waitInTurn() {
     WaitRoom room = client.room;
@@ -136,7 +138,8 @@ final class Hold {
   }
 
   /**
-   * Throws LeaseLostException if the grant cannot be used.
+   * Sends one acquire, and returns what {@code use} makes of its grant. Throws LeaseLostException
+   * if the grant cannot be used.
    *
    * @param use takes the grant, and an action to run once the grant is released
    */
@@ -150,8 +153,8 @@ final class Hold {
     } catch (HighwaterException e) {
       Result<Grant> result = Result.flatten(pending.join());
       boolean inDoubt = result.error() instanceof OutcomeUnknownException;
-      // A withdrawal can itself cause the grant, whose minimum hold no release would end. Only
-      // leaving a queue is worth that risk.
+      // A withdrawal repeats the acquire, and so can itself be granted and start a minimum hold,
+      // which no release would end. With a minimum hold, withdraw only to leave a queue.
       boolean harmless = options.minHold().isZero();
       boolean queued = forMs > 0 && !replaces;
       boolean abandoned = inDoubt && callers.cancelled();
@@ -167,7 +170,10 @@ final class Hold {
     }
   }
 
-  /** Leaves the queue, or releases a grant whose response was lost. */
+  /**
+   * Repeats an acquire without a wait, which leaves the queue. Releases any grant that this
+   * reveals.
+   */
   private void withdraw(Request<Result<Grant>> request) {
     Result<Grant> result =
         Result.flatten(client.start(request.withdrawal(), DefaultClient.CLEANUP_MS).join());
@@ -224,13 +230,13 @@ final class Hold {
       lease.handOver();
       return true;
     } catch (RuntimeException e) {
-      // A guard whose mark is above the cluster's tokens rejects a live lease, and would reject the
-      // next lease too.
+      // Acquire again if the lease has ended, but not just because of a stale token: a guard whose
+      // mark is above the cluster's tokens rejects a live lease, and would reject the next too.
       boolean ended = !lease.isHeld() && !(e instanceof StaleTokenException);
       boolean atLimit = lease.isAtLimit();
       boolean wasLive = lease.discard();
       callers.checkCancelled();
-      if (atLimit) { // the next lease would fare no better
+      if (atLimit) { // do not acquire again: maxHold would run out again
         throw new UnavailableException(
             "the lease on "
                 + name

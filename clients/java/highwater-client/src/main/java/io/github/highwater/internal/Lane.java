@@ -20,7 +20,9 @@ final class Lane {
     admit();
   }
 
-  /** Frees the call's place, if it still has one. */
+  /**
+   * Removes a call, whether it has begun or is still queued, and begins the calls that then fit.
+   */
   void leave(Call<?> call) {
     queued.remove(call);
     active.remove(call);

@@ -5,9 +5,10 @@ import java.util.Set;
 import java.util.concurrent.Executor;
 
 /**
- * Lets a few attempts of waits start in each turn of the loop, so that a turn is short even if CPU
- * time is scarce. Many at once would delay renewals, and each other until all were hedged. Attempts
- * that continue a wait go before new waits, so that a waiter keeps its place.
+ * Lets only a few attempts of waiting acquires start in each turn of the I/O loop, so that a turn
+ * is short even if CPU time is scarce. Many at once would delay renewals, and would delay each
+ * other until all were hedged. Attempts that continue a wait go before new waits, so that a waiter
+ * keeps its position in the cluster's queue.
  */
 final class Pacer {
   private static final int PER_TURN = 4;
@@ -21,7 +22,9 @@ final class Pacer {
     this.loop = loop;
   }
 
-  /** Runs start now or in a later turn. */
+  /**
+   * Runs start now or in a later turn of the I/O loop. A wait that continues goes before new waits.
+   */
   void enter(Runnable start, boolean continues) {
     (continues ? continuing : fresh).add(start);
     admit();

@@ -8,14 +8,14 @@ import io.github.highwater.internal.policy.Schedule;
 final class Pending<T> {
   private final Context context;
   private final Promise<Result<T>> result = new Promise<>();
-  private Runnable cancel; // confined to the loop
+  private Runnable cancel; // used only on the I/O loop's thread
 
   Pending(Context context, Sender sender, Request<T> request, double timeoutMs) {
     this.context = context;
     context.loop().execute(() -> cancel = sender.send(request, timeoutMs, result::complete));
   }
 
-  /** Returns the value. If the caller is cancelled, this cancels the request too. */
+  /** Waits for the request's result. If the caller is cancelled, this cancels the request too. */
   T await() {
     try {
       return context.callers().await(result, Schedule.NEVER).get();
@@ -25,7 +25,10 @@ final class Pending<T> {
     }
   }
 
-  /** Waits despite cancellation. A cancelled request ends at once, with what is known about it. */
+  /**
+   * Waits for the result even if the caller is cancelled. A request that was itself cancelled ends
+   * at once, with what is known about it.
+   */
   Result<T> join() {
     return context.callers().join(result);
   }

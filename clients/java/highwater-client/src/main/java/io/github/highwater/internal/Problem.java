@@ -25,7 +25,7 @@ public final class Problem extends HighwaterException {
     return Json.object(Json.parse(getMessage()));
   }
 
-  /** Omits the stack, which would only show the loop. */
+  /** Records no stack trace, because it would show only the client's I/O loop. */
   @Override
   public synchronized Throwable fillInStackTrace() {
     return this;

@@ -18,7 +18,7 @@ final class Releaser {
 
   private final Context context;
   private final Sender sender;
-  private Map<Double, List<Release>> queued = new HashMap<>(); // by timeout
+  private Map<Double, List<Release>> queued = new HashMap<>(); // the unsent releases, by timeout
   private Loop.Timer flush;
   private int requests;
 
@@ -27,7 +27,10 @@ final class Releaser {
     this.sender = sender;
   }
 
-  /** Blocks, and returns false if the lease had already ended. Other failures are only logged. */
+  /**
+   * Releases a grant and waits for the result. Returns false if the lease had already ended. Other
+   * failures are only logged.
+   */
   boolean release(Grant grant, double timeoutMs) {
     Release release = new Release(grant, new Promise<>());
     context.loop().execute(() -> enqueue(release, timeoutMs));

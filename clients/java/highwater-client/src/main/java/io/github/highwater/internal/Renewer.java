@@ -11,7 +11,8 @@ import java.util.concurrent.atomic.AtomicBoolean;
 
 /** Renews all of a client's leases, in batches. Any thread may add, remove and list them. */
 final class Renewer {
-  private static final double TICK_MS = 50; // timers miss system suspend, so the clock is polled
+  // The time between readings of the clock, which is polled because timers miss system suspend.
+  private static final double TICK_MS = 50;
 
   private final Loop loop;
   private final Sender sender;
@@ -71,8 +72,8 @@ final class Renewer {
 
   private void renew(List<HeldLease> batch) {
     List<Grant> grants = batch.stream().map(HeldLease::grant).toList();
-    // The call lasts as long as it can still save a lease, but no longer than the shortest TTL
-    // allows.
+    // Retry the renewal for as long as it can still save a lease, but no longer than the shortest
+    // TTL allows.
     long shortestTtl = grants.stream().mapToLong(Grant::ttlMs).min().orElseThrow();
     double paceMs = Math.min((Grant.DUE - Grant.MARGIN) * shortestTtl, Call.MAX_ATTEMPT_MS);
     double usableMs = grants.stream().mapToDouble(Grant::usableMs).reduce(TICK_MS, Math::max);

@@ -19,8 +19,8 @@ import java.util.Set;
 
 /** The result of an attempt, and what it proves. A success counts as DECIDED. */
 record Reply<T>(Result<T> result, Verdict verdict) {
-  // These refusals take every earlier attempt into account. A node can send other refusals before
-  // it has looked up the idempotency key.
+  // The error codes that settle a call, because the node has taken every earlier attempt into
+  // account. A node can send other refusals before it has looked up the idempotency key.
   private static final Set<String> DECIDED =
       Set.of(
           "lease-held",
@@ -57,7 +57,8 @@ record Reply<T>(Result<T> result, Verdict verdict) {
       cause = e;
     }
     String message = "HTTP " + status + " response from " + url + " is not from a Highwater node";
-    // A proxy may have forwarded the request before it failed.
+    // Except after a 3xx or 4xx, the outcome is unknown: a proxy may have forwarded the request
+    // before it failed.
     return status >= 300 && status < 500
         ? failure(
             new UnavailableException(message, cause), Outcome.UNAVAILABLE, retryAfter(response))
@@ -83,7 +84,7 @@ record Reply<T>(Result<T> result, Verdict verdict) {
     boolean unavailable = response.status() == 503;
     if (error instanceof OutcomeUnknownException
         || (unavailable && !Json.string(body, "applied").equals("no"))) {
-      // Retry-After does not count: the node holds the next attempt until it has a leader again.
+      // Ignore Retry-After: the node itself delays the next attempt until it has a leader again.
       return failure(error, Outcome.UNKNOWN, 0);
     }
     long asked = Json.integer(body, "retry_after_ms");

@@ -10,7 +10,8 @@ import java.util.function.BiFunction;
  * @param body the JSON body, or null for none; each attempt adds its own wait_ms
  * @param idempotencyKey the Idempotency-Key header, or null for none
  * @param waitMs how long the call may wait, which may be infinite
- * @param queues whether the node is asked to wait; otherwise the wait only outlasts an outage
+ * @param queues whether the node is asked to wait; otherwise waitMs only prolongs the client's
+ *     retries
  * @param decoder takes a response and the stopwatch of its attempt, and throws
  *     IllegalArgumentException if the response does not match the request
  */

@@ -12,7 +12,7 @@ import java.util.Map;
 import java.util.function.Supplier;
 
 /**
- * One route for each address of each endpoint's name. The retry policy calls each route an
+ * One route for each address of each endpoint's name. In the retry policy, each route is called an
  * endpoint.
  */
 final class Routes {
@@ -22,7 +22,10 @@ final class Routes {
    */
   record Route(Endpoint endpoint, Pool waits, Pool others) {}
 
-  /** The routes of an endpoint by slot, including slots that no longer have an address. */
+  /**
+   * The routes of an endpoint, indexed by the {@link Host}'s slot of their address. Slots that no
+   * longer have an address keep their routes.
+   */
   private record Slots(Endpoint endpoint, Host host, List<Route> routes) {}
 
   private final Context context;
@@ -30,7 +33,7 @@ final class Routes {
   private final Map<String, Host> hosts = new HashMap<>();
   private final List<Slots> endpoints = new ArrayList<>();
   private final List<Route> current = new ArrayList<>();
-  // The most idle connections for one kind of pool, on all routes together.
+  // The most idle connections of all routes together, counted separately for waits and other calls.
   private final int idleFiles = FileLimit.share(8);
 
   Routes(Context context, List<Endpoint> endpoints, Tls tls) {

@@ -13,14 +13,16 @@ import java.util.concurrent.atomic.AtomicReference;
 
 /** Runs a Sealer within its time limits. */
 final class Sealing {
-  // A guard takes 2 s to evict, and 3 s to report that it is busy.
+  // The shortest time limit of a seal. A guard takes 2 s to evict, and 3 s to report that it is
+  // busy.
   private static final double MIN_TRY_MS = 5000;
-  // A long wait must not keep the lease for a database that does not respond.
+  // The longest time limit of a seal, so that a long wait does not keep the lease for a database
+  // that does not respond.
   private static final double MAX_TRY_MS = 60_000;
 
   private Sealing() {}
 
-  /** Retries a busy guard until both the wait and the timeout have passed. */
+  /** Seals the lease, and retries a busy guard until both the wait and the timeout have passed. */
   static void seal(Context context, Sealer sealer, Lease lease, double waitMs, double timeoutMs) {
     double end = Loop.now() + Math.max(waitMs, timeoutMs);
     double longestMs = Math.max(timeoutMs, MAX_TRY_MS);
@@ -80,7 +82,7 @@ final class Sealing {
       throw e;
     } else if (failure.get() instanceof Error e) {
       throw e;
-    } else if (failure.get() != null) { // Kotlin, for one, has no checked exceptions
+    } else if (failure.get() != null) { // a checked exception, which Kotlin code can throw
       throw new UndeclaredThrowableException(failure.get());
     }
     return true;

@@ -5,8 +5,8 @@ import java.util.function.Consumer;
 /** Serves a client's requests, on the loop. */
 public interface Sender {
   /**
-   * Retries until the cluster decides, or for the request's wait plus the timeout. It then calls
-   * {@code done} once, possibly before it returns.
+   * Sends a request, and retries it until the cluster decides or its wait plus the timeout is up.
+   * It then calls {@code done} once, possibly before it returns.
    *
    * @return an action that cancels the request, or closes the attempts that a granted wait left
    *     open

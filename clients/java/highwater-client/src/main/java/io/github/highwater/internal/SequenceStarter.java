@@ -5,7 +5,8 @@ import java.util.Optional;
 
 /** Starts a sequence above an application's own data. A port of client/sequences_ensure.go. */
 record SequenceStarter(DefaultClient client, String name) {
-  private static final long MAX_ABOVE = 999_999_999_999_998L; // leaves one value to issue
+  // The largest value of "above", which leaves the sequence one value to issue.
+  private static final long MAX_ABOVE = 999_999_999_999_998L;
 
   void ensure(long above) {
     if (above < 0 || above > MAX_ABOVE) {
@@ -22,7 +23,7 @@ record SequenceStarter(DefaultClient client, String name) {
       if (!e.code().equals("sequence-exists")) {
         throw e;
       }
-      check(call(Api.getSequence(name)), above); // another process has started it
+      check(call(Api.getSequence(name)), above); // another process has started the sequence first
     }
   }
 

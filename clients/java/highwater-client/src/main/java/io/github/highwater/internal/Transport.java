@@ -13,12 +13,13 @@ import java.util.Map;
 import java.util.Set;
 import java.util.function.Consumer;
 
-/** Makes single attempts, on the loop. */
+/** Sends single attempts of requests, without retries. It runs on the I/O loop. */
 final class Transport {
   private final Threads threads;
   private final ApiKey key;
   private final Routes routes;
-  private final Map<String, String> clusterIds = new HashMap<>(); // by URL
+  // The cluster ID that each endpoint last reported, by URL.
+  private final Map<String, String> clusterIds = new HashMap<>();
   private final Set<Set<String>> warned = new HashSet<>();
   private boolean contacted;
 
@@ -35,7 +36,7 @@ final class Transport {
   <T> Exchange send(Request<T> request, Attempt attempt, long waitMs, Consumer<Reply<T>> done) {
     if (!contacted) {
       contacted = true;
-      routes.lookUpNames(); // so that a failover needs no resolver
+      routes.lookUpNames(); // resolve all names now, so that a failover needs no resolver
     }
     Routes.Route route = routes.of(attempt);
     String url = url(attempt);

@@ -81,7 +81,10 @@ public final class Validate {
     name("resource", text("resource", value, MAX_POOL_NAME));
   }
 
-  /** Returns an unmodifiable copy, because every attempt must send the same body. */
+  /**
+   * Validates a lease's metadata, and returns an unmodifiable copy, because every attempt must send
+   * the same body.
+   */
   public static Map<String, Object> metadata(Map<String, ?> value) {
     Object copy = copy(Objects.requireNonNull(value, "metadata"), 1);
     String json = Json.format(copy);

@@ -7,25 +7,27 @@ import java.util.Map;
 import java.util.Set;
 
 /**
- * Decides which of a client's waits are at the cluster. The others wait here, in order of arrival
- * for each name. Thread-safe.
+ * Limits how many of a client's waiting acquires are in the cluster's queues at once. The others
+ * wait here, in order of arrival for each resource or pool. A "place" is the permission to queue at
+ * the cluster. Thread-safe.
  */
 final class WaitRoom {
-  // Each wait at the cluster costs a connection, and a write per second.
+  // The most waits at the cluster for one resource. Each costs a connection, and a write per
+  // second.
   private static final int MAX_PER_NAME = 32;
 
-  /** What a wait does next. */
+  /** What a waiting acquire does next. */
   enum Turn {
     WAIT_HERE,
     /**
-     * Ask without queueing: other names have taken all places, but this wait's resource may be
-     * free.
+     * Try the acquire without queueing. Waits for other resources fill the client's limit, but this
+     * wait's resource may be free.
      */
     POLL,
     WAIT_AT_CLUSTER
   }
 
-  /** The waits that compete for the same resources. */
+  /** The waiting acquires for one resource or pool. */
   private static final class Line {
     final String key;
     final Set<Ticket> waiting = new LinkedHashSet<>();
@@ -36,7 +38,7 @@ final class WaitRoom {
     }
   }
 
-  /** One wait. */
+  /** A waiting acquire's position in its line. */
   static final class Ticket {
     private final Line line;
     private boolean admitted;
@@ -55,7 +57,8 @@ final class WaitRoom {
 
   private final int places;
   private final Map<String, Line> lines = new HashMap<>();
-  // The lines that lack only a free place, in the order in which they get places.
+  // The lines whose first wait is admitted as soon as the client is below its limit on waits, in
+  // that order.
   private final Set<Line> next = new LinkedHashSet<>();
   private int admitted;
 
@@ -63,7 +66,10 @@ final class WaitRoom {
     this.places = places;
   }
 
-  /** Adds a wait to the end of its line. The caller must call {@link #leave}. */
+  /**
+   * Adds a wait to the end of the line that the key names, and returns its ticket. The caller must
+   * call {@link #leave}.
+   */
   synchronized Ticket enter(String key) {
     Ticket ticket = new Ticket(lines.computeIfAbsent(key, Line::new));
     ticket.line.waiting.add(ticket);
@@ -98,11 +104,11 @@ final class WaitRoom {
     if (line.admitted == 0 && line.waiting.isEmpty()) {
       lines.remove(line.key);
     } else if (line.admitted == 0 && wasFirst) {
-      first(line.waiting).wake(); // the new first wait must poll now
+      first(line.waiting).wake(); // the line's new first wait must start to poll the cluster
     }
   }
 
-  /** Gives out the free places after a change to a line. */
+  /** Admits as many waits as the limit allows, after a wait has entered or left a line. */
   private void update(Line changed) {
     updateNext(changed);
     while (admitted < places && !next.isEmpty()) {
@@ -119,8 +125,8 @@ final class WaitRoom {
   }
 
   private void updateNext(Line line) {
-    // A quarter of the places is kept for names that have none, so that a few long lines cannot
-    // take all places.
+    // A quarter of the limit on waits is kept for resources that have no wait at the cluster yet,
+    // so that the waits for a few resources cannot fill it.
     boolean mayGrow = line.admitted < MAX_PER_NAME && admitted < 0.75 * places;
     if (!line.waiting.isEmpty() && (mayGrow || line.admitted == 0)) {
       next.add(line);

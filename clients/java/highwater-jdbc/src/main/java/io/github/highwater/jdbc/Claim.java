@@ -33,9 +33,10 @@ public final class Claim {
 
   private final Dialect dialect;
   private final List<Lease> leases;
-  // Part of the work ran without the claim, so the transaction cannot succeed.
+  // Whether the work ended the transaction and continued without a claim, so that it cannot
+  // succeed.
   private boolean endedEarly;
-  // Part of the work may be committed, so a failure does not imply a rollback.
+  // Whether part of the work may be committed, so that a failure does not imply a rollback.
   private boolean split;
   // Whether beforeCommit has checked the transaction. MySQL cannot be asked a second time.
   private boolean checked;
@@ -157,7 +158,9 @@ public final class Claim {
       dialect.rememberTransaction();
     } catch (SQLException | HighwaterException e) {
       if (split && renewalError == null) {
-        renewalError = e; // otherwise the session has failed, as beforeCommit will find too
+        // Keep the error for beforeCommit. Unless the transaction was split, the error means that
+        // the session has failed, which beforeCommit finds by itself.
+        renewalError = e;
       }
     }
   }
@@ -217,16 +220,18 @@ public final class Claim {
   private void fenceRemainder() {
     try {
       enter();
-      dialect.leave(); // keeps the locks, but admits no guarded flush after an ignored deadlock
+      // End the claim but keep its locks, so that the guard rejects an ORM's final flush. The
+      // transaction may have ended through a deadlock that the work ignored.
+      dialect.leave();
       leases.forEach(Lease::check);
     } catch (SQLException | HighwaterException e) {
-      throw notAtomic(e); // any other type would imply that nothing was written
+      throw notAtomic(e); // any other exception would imply that nothing was written
     }
   }
 
   /**
-   * Checks that the commit covered all of the work. Refusing the commit instead would do harm: it
-   * would keep MySQL's TRUNCATE, for example, and drop the inserts that follow.
+   * Throws if the work was not committed as one transaction. Refusing the commit beforehand would
+   * do harm: it would keep MySQL's TRUNCATE, for example, and drop the inserts that follow.
    *
    * @throws OutcomeUnknownException if the work had itself ended the transaction
    */

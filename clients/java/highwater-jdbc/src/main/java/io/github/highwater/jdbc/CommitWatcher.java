@@ -78,7 +78,8 @@ final class CommitWatcher implements InvocationHandler {
       case "equals" -> {
         return proxy == args[0];
       }
-      // Closing hides any earlier commit that was sent as SQL.
+      // A close counts as a possible commit, because the server can then no longer be asked whether
+      // the work has sent COMMIT as SQL.
       case "commit", "close", "abort" -> claim.markPartlyCommitted();
       case "setAutoCommit" -> {
         if ((Boolean) args[0]) {

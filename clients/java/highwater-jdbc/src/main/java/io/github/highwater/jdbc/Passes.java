@@ -5,8 +5,9 @@ import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 
 /**
- * Remembers the scopes that have lately passed the check for lost triggers. A scope names a
- * database, and then the beginning of a resource's name that decides which tables it belongs to.
+ * Remembers for which resources the guard's triggers were recently found intact. Results are kept
+ * by scope: a database, followed by the prefix of a resource's name that decides which tables the
+ * resource belongs to.
  */
 final class Passes {
   private static final long LASTS_NANOS = Duration.ofSeconds(5).toNanos();

@@ -15,9 +15,10 @@ final class PostgresDialect implements Dialect {
   }
 
   /**
-   * Counts only a transaction that has an ID. With auto-commit off, a pool's own statements leave a
-   * transaction open, such as HikariCP's statements for its schema and its test query. They write
-   * nothing, so that transaction has no ID.
+   * Reports whether a transaction is open and has an ID, which it gets by writing or locking. With
+   * auto-commit off, a pool's own statements leave a transaction open, such as HikariCP's
+   * statements for its schema and its test query. They write nothing, so that transaction has no
+   * ID.
    */
   @Override
   public boolean inTransaction() throws SQLException {
@@ -26,7 +27,7 @@ final class PostgresDialect implements Dialect {
 
   private boolean hasBegun() throws SQLException {
     try {
-      // JDBC forbids this call in a transaction. A query would start a transaction.
+      // This call reveals a transaction, because JDBC forbids it in one. A query would start one.
       connection.setReadOnly(connection.isReadOnly());
       return false;
     } catch (SQLException e) {
@@ -77,7 +78,10 @@ final class PostgresDialect implements Dialect {
     transactionId = Statements.queryValue(connection, "SELECT pg_current_xact_id()::text");
   }
 
-  /** Throws in an aborted transaction, whose COMMIT would roll back without an error. */
+  /**
+   * Compares the transactions' IDs. Throws in an aborted transaction, whose COMMIT would roll back
+   * without an error.
+   */
   @Override
   public boolean isSameTransaction() throws SQLException {
     return transactionId.equals(assignedTransactionId());
@@ -108,6 +112,6 @@ final class PostgresDialect implements Dialect {
 
   @Override
   public void leave() {
-    // Claims end with their transaction.
+    // Nothing to clear: on PostgreSQL, claims end with their transaction.
   }
 }

@@ -151,7 +151,9 @@ public final class HighwaterLockProvider implements ExtensibleLockProvider, Auto
       this.configuration = configuration;
       this.scope = scope;
       this.extended = extended;
-      startLimit(); // time spent in evicting a stalled holder does not count against the job
+      // Start lockAtMostFor only after the seal, so that the time to evict a stalled holder does
+      // not count against the job.
+      startLimit();
       if (scope.lease() instanceof HeldLease held) {
         held.onProgress(this::restartLimit);
       }
@@ -163,7 +165,7 @@ public final class HighwaterLockProvider implements ExtensibleLockProvider, Auto
           startLimit();
         }
       } catch (RejectedExecutionException _) {
-        // The provider was closed, which has ended every limit.
+        // The provider was closed, so no lockAtMostFor is running any more.
       }
     }
 
@@ -205,7 +207,9 @@ public final class HighwaterLockProvider implements ExtensibleLockProvider, Auto
       Duration remaining =
           Duration.between(ClockProvider.now(), configuration.getLockAtLeastUntil());
       if (extended && remaining.toMillis() > 0 && scope.lease().isHeld() && !timer.isShutdown()) {
-        schedule(scope.lease()::release, remaining); // the cluster cannot lengthen a minimum hold
+        // Delay the release until the extended lockAtLeastFor is over, because the cluster cannot
+        // lengthen a minimum hold.
+        schedule(scope.lease()::release, remaining);
         Future<?> release = pending;
         scope.lease().onLoss(loss -> release.cancel(false));
       } else if (!scope.lease().release()) {

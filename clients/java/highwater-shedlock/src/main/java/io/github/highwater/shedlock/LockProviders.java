@@ -22,7 +22,8 @@ final class LockProviders {
   Optional<String> foreignProviderOf(Class<?> type, Method job) {
     try {
       String name = nameFor(type, job);
-      Object provider = beans.getBean(name); // a lazy bean has no dependencies until it exists
+      // Create the bean, because a lazy bean's dependencies are unknown until it exists.
+      Object provider = beans.getBean(name);
       if (provider instanceof HighwaterLockProvider || wrapsOurs(name)) {
         return Optional.empty();
       }
@@ -35,7 +36,7 @@ final class LockProviders {
               .formatted(
                   name, provider.getClass().getName(), origin == null ? "" : " from " + origin));
     } catch (BeansException noProvider) {
-      return Optional.empty(); // ShedLock throws instead of running the job
+      return Optional.empty(); // without a provider, ShedLock throws instead of running the job
     }
   }
 

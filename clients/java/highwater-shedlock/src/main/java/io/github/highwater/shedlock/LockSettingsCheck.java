@@ -20,8 +20,9 @@ import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils.MethodFilter;
 
 /**
- * Logs at startup each job that will run without a lease, or whose lock other providers accept but
- * the cluster does not. The job may not be due for days. The rest of the application still starts.
+ * Logs at startup each job that will run without a lease, or whose lock settings other providers
+ * accept but the cluster does not. Otherwise the problem would show only when the job is due,
+ * perhaps days later. The rest of the application still starts.
  */
 final class LockSettingsCheck implements SmartInitializingSingleton {
   private static final Logger LOG = System.getLogger(HighwaterLockProvider.class.getName());
@@ -38,7 +39,7 @@ final class LockSettingsCheck implements SmartInitializingSingleton {
   public void afterSingletonsInstantiated() {
     var extractor = beans.getBeanProvider(ExtendedLockConfigurationExtractor.class).getIfUnique();
     if (extractor == null && !schedulesTasks()) {
-      return; // as when a profile leaves out both scheduling and locking
+      return; // no job will run, as when a profile leaves out both scheduling and locking
     }
     var providers = new LockProviders(beans);
     for (String name : beans.getBeanNamesForType(Object.class, true, false)) {
@@ -87,12 +88,13 @@ final class LockSettingsCheck implements SmartInitializingSingleton {
           ? MethodIntrospector.selectMethods(type, JOBS)
           : Set.of();
     } catch (RuntimeException | LinkageError missingClass) {
-      return Set.of(); // a library's bean can mention its optional dependencies
+      // Skip a bean that cannot be inspected: a library's can name classes that are not installed.
+      return Set.of();
     }
   }
 
   private static void check(ExtendedLockConfigurationExtractor extractor, Method job) {
-    // With parameters, the name can depend on the arguments.
+    // The lock's name cannot be checked if it is an expression that may use the job's arguments.
     boolean nameIsKnown =
         job.getParameterCount() == 0
             || !AnnotatedElementUtils.findMergedAnnotation(job, SchedulerLock.class)

@@ -11,11 +11,11 @@ import java.sql.Statement;
 enum Access {
   NONE, // the database has no guard
   READER, // the connection cannot seal, but may read a guarded primary
-  READ_ONLY, // like READER, because of a setting of the server that can change at any time
+  READ_ONLY, // like READER, because the server or session is read-only, which can change
   // A primary that may have a guard. MariaDB and MySQL hide from some users whether there is a
   // guard.
   UNKNOWN_PRIMARY,
-  UNKNOWN_REPLICA, // a replica that may have a guard, which is hidden in the same way
+  UNKNOWN_REPLICA, // a replica for which MariaDB or MySQL hides whether it has a guard
   REPLICA, // a replica of a guarded database
   WRITER;
 
@@ -29,7 +29,10 @@ enum Access {
   private static final String MYSQL_READ_ONLY =
       "SELECT CONCAT(@@read_only) NOT IN ('0', 'OFF') /*M! OR @@tx_read_only */ /*!80000 OR @@transaction_read_only */";
 
-  /** Asks the database, and commits no write. Throws if the connection is broken. */
+  /**
+   * Asks the database what the connection can do, and commits no write. Throws if the connection is
+   * broken.
+   */
   static Access of(Connection connection) throws SQLException {
     boolean replica = false;
     try {

@@ -68,7 +68,8 @@ final class ClientCloser implements BeanFactoryPostProcessor, DisposableBean {
 
   /** Keeps the clients open until the lease has ended. */
   void keepOpenUntilReleased(Lease lease) {
-    inUse.values().removeIf(each -> !each.isHeld()); // nothing reports a release
+    // Forget the leases that have ended, because a release does not notify this class.
+    inUse.values().removeIf(each -> !each.isHeld());
     inUse.put(new Object(), lease);
   }
 

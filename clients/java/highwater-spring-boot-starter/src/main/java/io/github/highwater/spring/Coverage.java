@@ -75,14 +75,14 @@ final class Coverage {
     return dataSources.values();
   }
 
-  /** Returns the databases of the selected managers, by bean name. */
+  /** Returns the databases of the transaction managers that are to be fenced, by bean name. */
   Map<String, GuardedDatabase> databases() {
     var selected = new TreeMap<>(managers);
     selected.keySet().removeIf(name -> !isSelected(name));
     return Collections.unmodifiableMap(selected);
   }
 
-  /** Like {@link #databases}, but first completes the coverage if startup has not done so. */
+  /** Like {@link #databases}, but first finds and fences all beans if startup has not done so. */
   Map<String, GuardedDatabase> databasesFor(String resource) {
     try {
       complete();
@@ -104,7 +104,9 @@ final class Coverage {
     identities.add(identity);
   }
 
-  /** Reports whether a database is known to be a fenced manager's. */
+  /**
+   * Reports whether a {@link DatabaseIdentity} is known to be that of a fenced manager's database.
+   */
   boolean hasManager(String identity) {
     return identities.contains(identity);
   }
@@ -145,7 +147,8 @@ final class Coverage {
     if (managersAreFenced) {
       cover(name);
     } else if (isSelected(name) && !jpaStartsInBackground) {
-      // Other beans can load entities while they start, and save them under a lease later.
+      // Start tracking entities now, because other beans can load them while they start, and save
+      // them under a lease later.
       database.filter(found -> found.obstacle(settings).isEmpty()).ifPresent(this::checkEntities);
     }
   }
@@ -194,7 +197,8 @@ final class Coverage {
       return;
     }
     for (String name : namesOf(DataSource.class)) {
-      // The post-processor never sees the beans of a parent context, or registered instances.
+      // Add the data sources that FencingPostProcessor never sees: the beans of a parent context,
+      // and registered instances.
       if (createIfPossible(name).orElse(null) instanceof DataSource found
           && !dataSources.containsKey(withoutScope(name))
           && behind(found).isEmpty()) {
@@ -268,8 +272,8 @@ final class Coverage {
   }
 
   /**
-   * Returns nothing if the bean cannot be created now. If the bean is created later, the
-   * post-processor reports it then.
+   * Returns a bean, or nothing if it cannot be created now. If the bean is created later, {@link
+   * FencingPostProcessor} adds it then.
    */
   private Optional<Object> createIfPossible(String name) {
     try {

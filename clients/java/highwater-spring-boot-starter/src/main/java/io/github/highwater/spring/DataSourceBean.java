@@ -17,8 +17,9 @@ import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 /**
  * One of the application's data sources, and whether it is fenced. Its transaction manager decides
  * whether it is. A data source that has no manager is left alone until work under a lease borrows a
- * connection, and is fenced if that connection can seal. A data source without a hook is sealed
- * before the work starts, because its borrows go unseen.
+ * connection, and is fenced if that connection can seal. A data source that has no proxy with a
+ * {@link DataSourceHook} is sealed before the work starts, because nothing sees the work borrow its
+ * connections.
  *
  * <p>Only the fenced state is final. A database can become writable or get a guard, so each lease
  * examines an unfenced data source again. While its server or session is read-only, each borrow
@@ -39,9 +40,11 @@ final class DataSourceBean {
   private final WeakIdentityMap<Boolean> lentUnfenced = new WeakIdentityMap<>();
   private final Probe probe = new Probe(this::borrowAndExamine);
   private volatile boolean managed;
-  private volatile Access access; // null until it is known, and always for a router
-  // What an examination last found, whatever a manager has decided. examine() never replaces a
-  // possibly guarded primary with another result.
+  // What the connections can do. It is null until that is known, and always for a routing data
+  // source without a manager.
+  private volatile Access access;
+  // What a connection was last found able to do, whatever a transaction manager has decided.
+  // examine() sets it only for a database that may be a guarded primary.
   private volatile Access lastSeen;
   private volatile Boolean hasManager; // whether a fenced manager has the same database
   private volatile boolean warned;
@@ -74,14 +77,17 @@ final class DataSourceBean {
   }
 
   /**
-   * Returns the data source with a hook. The result has the target's class only if {@link
-   * #isHooked} is true.
+   * Returns a proxy of the data source that passes each connection through a {@link
+   * DataSourceHook}. The result has the target's class only if {@link #isHooked} is true.
    */
   DataSource proxy() {
     return proxy;
   }
 
-  /** Reports whether the application has the proxy, so that all connections pass the hook. */
+  /**
+   * Reports whether the application has the proxy, so that all connections pass the {@link
+   * DataSourceHook}.
+   */
   boolean isHooked() {
     return hooked;
   }
@@ -112,7 +118,10 @@ final class DataSourceBean {
     return Optional.ofNullable(substitute);
   }
 
-  /** Takes the role of the instance that a scope has discarded. */
+  /**
+   * Copies the settings that a transaction manager gave to this bean's previous instance, which a
+   * Spring scope has discarded.
+   */
   synchronized void replaces(DataSourceBean previous) {
     if (previous.managed) {
       managedBy(previous.isFenced());
@@ -140,10 +149,11 @@ final class DataSourceBean {
   }
 
   /**
-   * Makes any missing seal for a connection that was just borrowed. Returns whether to fence it.
+   * Seals the leases that are still unsealed for a connection that the work has just borrowed.
+   * Returns whether the connection's writes must present tokens.
    */
   boolean seal(Connection connection, List<Lease> leases, Duration limit) throws SQLException {
-    // A router's next connection may lead elsewhere.
+    // Nothing is remembered about a routing data source, whose next connection may lead elsewhere.
     boolean routes = access == null && DataSources.routes(target);
     List<Lease> newcomers =
         routes ? leases : leases.stream().filter(each -> lentUnfenced.get(each) == null).toList();
@@ -259,20 +269,21 @@ final class DataSourceBean {
           other.sealOn(connection, missing, limit);
         }
       } else {
-        // The other data source may well have no guard, so the work must fail only if it later uses
-        // a guard there.
+        // Only note the missed seal. The other data source may well have no guard, so the work must
+        // fail only if it later uses a guard there.
         other.markSealMissed(reader, missing);
       }
     }
   }
 
   /**
-   * Reports whether this data source can seal, probing it if necessary. A reader that cannot even
-   * see a guard usually has none, and so waits only briefly.
+   * Reports whether this data source can seal, probing it if necessary. It waits only briefly if
+   * the work's connection, the reader, cannot even see a guard, because there usually is none then.
    */
   private boolean provesToBeWriter(Access reader) {
     if (access != null && access != Access.READ_ONLY && access != Access.REPLICA) {
-      return isFenced(); // it is examined again only when the work uses it
+      // Trust the earlier result. It is checked again only when the work uses this data source.
+      return isFenced();
     }
     return probe.findsWriter(
         reader == Access.UNKNOWN_PRIMARY
@@ -297,8 +308,8 @@ final class DataSourceBean {
   }
 
   /**
-   * Reports whether the work could read this data source before any seal, unless it is sealed
-   * ahead.
+   * Reports whether this data source must be sealed before the work starts, because the work could
+   * otherwise read it before any seal.
    */
   boolean needsSealAhead() {
     return !hooked
@@ -307,14 +318,17 @@ final class DataSourceBean {
         && !DataSources.routes(target);
   }
 
-  /** Finds out whether this data source needs a seal ahead, if that is still unknown. */
+  /** Connects once, to find out whether this data source must be sealed before the work starts. */
   void inspect() {
     if (hasManager == null) {
       sealAhead(List.of(), Seal.LIMIT);
     }
   }
 
-  /** Seals before the work starts, if no hook will see the work's first borrow. */
+  /**
+   * Seals before the work starts, if no {@link DataSourceHook} will see the work borrow a
+   * connection.
+   */
   void sealAhead(List<Lease> leases, Duration limit) {
     if (!needsSealAhead()) {
       return;

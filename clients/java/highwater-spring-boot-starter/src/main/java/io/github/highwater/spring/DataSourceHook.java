@@ -23,7 +23,7 @@ final class DataSourceHook implements MethodInterceptor {
     this.bean = bean;
   }
 
-  /** Returns the bean whose hook a data source's connections pass, if there is one. */
+  /** Returns the bean whose proxy a data source's connections pass through, if there is one. */
   static Optional<DataSourceBean> behind(DataSource dataSource) {
     return DataSources.unwrap(dataSource, DataSourceBean.class);
   }
@@ -36,10 +36,12 @@ final class DataSourceHook implements MethodInterceptor {
       return method.equals("unwrap") ? bean : true;
     }
     if (call.getMethod().getDeclaringClass() == InfrastructureProxy.class) {
-      // Code that kept the original must share its transactions with code that has the bean.
+      // Let Spring bind transactions to the original data source, so that code which kept the
+      // original shares them with code that has the proxy.
       return bean.target();
     }
-    // A pool recognizes only its own connections, as in HikariCP's evictConnection.
+    // Unwrap fenced connections in the arguments, because a pool recognizes only its own
+    // connections, as in HikariCP's evictConnection.
     Arrays.setAll(arguments, i -> FencedConnection.withoutWrapper(arguments[i]));
     List<Lease> leases = method.equals("getConnection") ? LeaseScope.leases() : List.of();
     return leases.isEmpty() ? call.proceed() : lend(call, leases);

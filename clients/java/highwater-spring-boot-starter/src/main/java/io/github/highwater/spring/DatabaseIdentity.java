@@ -11,7 +11,8 @@ final class DatabaseIdentity {
   private static final String POSTGRES =
       "SELECT extract(epoch FROM pg_postmaster_start_time()) || ' ' || current_database()";
 
-  // One guard serves a whole server. The high bits of UUID_SHORT hold the server's start time.
+  // Identifies the server, because on MariaDB and MySQL, all of its databases share one guard. The
+  // high bits of UUID_SHORT hold the server's start time.
   private static final String MYSQL =
       "SELECT CONCAT_WS(' ', @@hostname, @@port, @@server_id, UUID_SHORT() >> 24)";
 

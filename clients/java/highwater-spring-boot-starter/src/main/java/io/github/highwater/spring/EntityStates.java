@@ -25,8 +25,8 @@ import org.hibernate.type.Type;
 import org.springframework.util.CollectionUtils;
 
 /**
- * Compares two copies of an entity in everything that saving the entity would overwrite, and that
- * its version does not cover. What cannot be compared counts as different.
+ * Compares two copies of an entity in everything that saving the entity would overwrite, and whose
+ * change its version column would not reveal. What cannot be compared counts as different.
  */
 final class EntityStates {
   private final SessionFactoryImplementor factory;
@@ -102,7 +102,7 @@ final class EntityStates {
       CollectionType type, Object old, Object current, boolean versioned, boolean merging) {
     CollectionPersister persister = persister(type);
     if (!Hibernate.isInitialized(old) || (persister.isInverse() && !merging)) {
-      return true; // Hibernate leaves the collection's rows alone
+      return true; // Hibernate will not write this collection's rows
     }
     Object stored = List.of();
     if (current instanceof PersistentCollection<?> collection) {
@@ -114,7 +114,8 @@ final class EntityStates {
     if (old instanceof PersistentCollection<?> collection) {
       return count(rows(type, collection.getStoredSnapshot())).equals(count(rows(type, stored)));
     }
-    // The application has replaced the collection, and so its snapshot.
+    // The application has replaced the collection, so its loaded content is unknown. An inverse
+    // collection must still have every stored child, and any other relies on the entity's version.
     return persister.isInverse() ? rows(type, old).containsAll(rows(type, stored)) : versioned;
   }
 
@@ -124,7 +125,7 @@ final class EntityStates {
     CollectionPersister persister = persister(type);
     Type element = type.getElementType(factory);
     List<Object> rows = new ArrayList<>();
-    if (collection instanceof Map<?, ?> map) { // also the snapshot of a set
+    if (collection instanceof Map<?, ?> map) { // Hibernate also keeps a set's snapshot as a map
       map.forEach((key, value) ->
           rows.add(
               persister.hasIndex()

@@ -32,21 +32,21 @@ import org.springframework.util.ReflectionUtils;
  * told of the work's own commits, and is renewed after DDL that commits.
  */
 final class FencedConnection implements InvocationHandler, MethodInterceptor {
-  private static final int TABLE_NOT_LOCKED = 1100; // on MariaDB and MySQL
+  private static final int TABLE_NOT_LOCKED = 1100; // an error number of MariaDB and MySQL
 
   private final Connection target;
   private final List<Lease> borrowedUnder;
-  // The managers' claims, the innermost first.
+  // The claims of the managed transactions that are open on this connection, the innermost first.
   private final Deque<Claim> claims = new ArrayDeque<>();
   // The leases that this class has presented in the open transaction.
   private List<Lease> presented = List.of();
   private boolean claimsItself; // whether the open transaction calls the guard itself
-  // The claim that was renewed after DDL. It is kept until the next write, which can be JPA's final
-  // flush.
+  // The claim whose tokens were presented again after DDL. It is kept until the next write, which
+  // can be JPA's final flush.
   private Claim renewed;
   private boolean controlledBySql;
   private boolean readOnly;
-  private boolean managed; // a manager has presented tokens on this connection
+  private boolean managed; // whether a transaction manager has presented tokens on this connection
 
   private FencedConnection(Connection target, List<Lease> leases) {
     this.target = target;
@@ -65,8 +65,8 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
   }
 
   /**
-   * Watches a connection for a claim until the returned action runs. Does nothing if the connection
-   * has passed no hook.
+   * Tells a claim of the commits and DDL on a connection, until the returned action runs. Does
+   * nothing unless the connection wraps a {@code FencedConnection}.
    */
   static Runnable watch(Connection connection, Claim claim) {
     try {
@@ -164,7 +164,7 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
     try {
       Claim.checkTables(target, leases);
     } catch (UncheckedSqlException e) {
-      // Under LOCK TABLES, the guard's tables are out of reach.
+      // Skip the check for missing triggers under LOCK TABLES, which hides the guard's tables.
       if (e.getCause().getErrorCode() != TABLE_NOT_LOCKED) {
         transactionEnds();
         rollBack(e.getCause());
@@ -193,12 +193,13 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
       return betweenTransactions(claims.peek(), execution);
     }
     if (renewed != null) {
-      // On MariaDB, any SET since the renewal has ended the claim, such as a SET of
-      // foreign_key_checks.
+      // Present the tokens again on MariaDB, where any SET since the DDL has ended the claim, such
+      // as a SET of foreign_key_checks.
       renewed.afterSavepointRollback();
       renewed = null;
     }
-    // The connection may have outlived a scope, or moved to another thread.
+    // Use only the leases that this thread still has and under which the connection was borrowed.
+    // The connection may have outlived a LeaseScope, or moved to another thread.
     List<Lease> leases = LeaseScope.leases().stream().filter(borrowedUnder::contains).toList();
     if (leases.isEmpty() || claimsItself || readOnly) {
       return execution.run();
@@ -212,13 +213,16 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
     if (autoCommit) {
       return inOwnTransaction(leases, kind, statement, execution);
     }
-    // Set first, so that the earlier writes cannot commit if presenting fails.
+    // Record the leases first, so that the earlier writes cannot commit if presenting fails.
     presented = leases;
     present(leases, kind);
     return execution.run();
   }
 
-  /** Runs DDL, which commits a manager's transaction even if the DDL then fails. */
+  /**
+   * Runs DDL in a managed transaction, and then presents the tokens again. The DDL commits the
+   * transaction even if it then fails.
+   */
   private Object betweenTransactions(Claim claim, Execution ddl) throws Throwable {
     claim.beforeCommit();
     claims.forEach(Claim::markPartlyCommitted);
@@ -234,12 +238,12 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
       List<Lease> leases, SqlKind kind, Statement statement, Execution execution) throws Throwable {
     int fetchSize = statement.getFetchSize();
     target.setAutoCommit(false);
-    // Restoring auto-commit commits, including the part of a failed batch that MySQL would have
-    // kept.
+    // After a failure, restoring auto-commit commits the part of a batch that had succeeded, which
+    // MySQL would also have kept in auto-commit mode.
     AutoCloseable restore = () -> target.setAutoCommit(true);
     try (restore) {
       present(leases, kind);
-      statement.setFetchSize(0); // the commit would close a cursor over returned rows
+      statement.setFetchSize(0); // fetch all rows now, because the commit would close a cursor
       Object result = execution.run();
       statement.setFetchSize(fetchSize);
       checkTables(leases);
@@ -249,8 +253,8 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
   }
 
   /**
-   * Commits explicitly. Unlike a failed {@code setAutoCommit}, a failed commit leaves the mode to
-   * be restored.
+   * Commits explicitly, and not through {@code setAutoCommit}. After a failed commit, auto-commit
+   * can then still be restored.
    */
   private void commit() throws SQLException {
     try {
@@ -266,9 +270,12 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
       Claim.presentForStatement(target, leases);
     } catch (UncheckedSqlException e) {
       if (kind != SqlKind.TRUNCATE || e.getCause().getErrorCode() != TABLE_NOT_LOCKED) {
-        throw e.getCause(); // the caller knows how to handle a deadlock or a broken connection
+        // Throw the driver's own error, because the caller knows how to handle a deadlock or a
+        // broken connection.
+        throw e.getCause();
       }
-      leases.forEach(Lease::check); // LOCK TABLES has put the guard's tables out of reach
+      // LOCK TABLES hides the guard's tables, so the TRUNCATE runs with only a check of the leases.
+      leases.forEach(Lease::check);
     }
   }
 

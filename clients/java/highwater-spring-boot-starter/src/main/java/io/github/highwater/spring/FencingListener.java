@@ -28,7 +28,7 @@ final class FencingListener implements TransactionExecutionListener {
    * nothing.
    */
   static void install(GuardedDatabase database, TransactionCounts counts) {
-    // The application may have set an immutable list.
+    // Copy the listeners, because the application may have set an immutable list.
     var listeners = new ArrayList<>(database.manager().getTransactionExecutionListeners());
     if (listeners.stream().anyMatch(FencingListener.class::isInstance)) {
       return;
@@ -41,8 +41,8 @@ final class FencingListener implements TransactionExecutionListener {
 
   @Override
   public void afterBegin(TransactionExecution execution, Throwable failure) {
-    // No scope opens inside a transaction, so the transaction around a savepoint has already
-    // presented these tokens.
+    // Only a new transaction presents tokens. A savepoint needs none: no lease can be bound inside
+    // a transaction, so the transaction around it has already presented them.
     if (failure != null || !execution.isNewTransaction()) {
       return;
     }

@@ -9,9 +9,10 @@ import org.springframework.jdbc.support.JdbcAccessor;
 import org.springframework.transaction.TransactionManager;
 
 /**
- * Hooks the data sources, and reports them and the transaction managers to the {@link Coverage}
- * before a later post-processor can hide them in wrappers. It is among the first post-processors,
- * because an advisor or another post-processor can depend on those beans.
+ * Wraps the data sources in proxies with a {@link DataSourceHook}, and reports them and the
+ * transaction managers to the {@link Coverage} before a later post-processor can hide them in
+ * wrappers. It is among the first post-processors, because an advisor or another post-processor can
+ * depend on those beans.
  */
 final class FencingPostProcessor implements BeanPostProcessor, PriorityOrdered {
   private final Coverage coverage;
@@ -32,7 +33,7 @@ final class FencingPostProcessor implements BeanPostProcessor, PriorityOrdered {
   @Override
   public Object postProcessAfterInitialization(Object bean, String name) {
     if (!coverage.isEnabled() || bean instanceof ScopedObject) {
-      return bean; // a scope's instances come here too
+      return bean; // Skip a scoped proxy, because each instance behind it is post-processed too.
     }
     if (bean instanceof DataSource dataSource) {
       return hook(name, dataSource);
@@ -53,11 +54,13 @@ final class FencingPostProcessor implements BeanPostProcessor, PriorityOrdered {
   private DataSource hook(String name, DataSource dataSource) {
     if (dataSource instanceof TransactionAwareDataSourceProxy aware
         && aware.getTargetDataSource() != null) {
-      // Transaction managers bypass this wrapper, and would not find a hook around it.
+      // Put the hook inside this wrapper. Transaction managers bypass the wrapper, and would miss a
+      // hook around it.
       aware.setTargetDataSource(withHook(hook(name, aware.getTargetDataSource())));
       return aware;
     }
-    // A pool that HikariCP fills from a hooked data source lends its connections without that hook.
+    // A HikariCP pool needs its own hook even if it is filled from a hooked data source, because it
+    // lends its connections without passing that hook.
     boolean isPool = dataSource.getClass().getName().equals("com.zaxxer.hikari.HikariDataSource");
     if (!isPool && DataSourceHook.behind(dataSource).isPresent()) {
       return dataSource;
@@ -67,8 +70,9 @@ final class FencingPostProcessor implements BeanPostProcessor, PriorityOrdered {
   }
 
   /**
-   * Returns the hooked proxy of a data source, if it has one. A proxy cannot replace a bean of a
-   * final class, but Spring's classes need only the interface.
+   * Returns the proxy with the {@link DataSourceHook} for a data source, or the data source itself
+   * if it has none. This also serves a bean of a final class, which a proxy cannot replace, because
+   * Spring's classes need only the interface.
    */
   @SuppressWarnings("ReferenceEquality")
   private DataSource withHook(DataSource dataSource) {

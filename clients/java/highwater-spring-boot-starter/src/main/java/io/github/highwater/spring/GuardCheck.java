@@ -18,8 +18,8 @@ import org.springframework.jdbc.core.JdbcOperations;
 import org.springframework.transaction.TransactionException;
 
 /**
- * Checks the {@link Coverage} once all beans exist, and logs it. The check runs after the
- * migrations, which may install the guard, and before scheduled jobs start.
+ * Checks the guards of the fenced databases once all beans exist, and logs what is fenced. The
+ * check runs after the migrations, which may install the guard, and before scheduled jobs start.
  */
 final class GuardCheck implements SmartInitializingSingleton {
   private static final Logger LOG = System.getLogger("io.github.highwater");
@@ -45,7 +45,8 @@ final class GuardCheck implements SmartInitializingSingleton {
         Stream.of(beans.getBeanNamesForType(LeaseTemplate.class))
             .anyMatch(name -> beans.getDependentBeans(name).length > 0);
     if (usesLeases) {
-      // With lazy initialization, the migrations run only once a bean depends on them.
+      // Create these beans so that the migrations run: with lazy initialization, they run only once
+      // a bean depends on them.
       beans.getBeansOfType(JdbcOperations.class);
       coverage.complete();
       coverage.databases().forEach(this::check);
@@ -68,7 +69,7 @@ final class GuardCheck implements SmartInitializingSingleton {
         }
       }
     } catch (UnavailableException | TransactionException | SQLException e) {
-      // Without the starter, the application would start during an outage too.
+      // Only warn, because without Highwater, the application would also start during an outage.
       LOG.log(Level.WARNING, "cannot check the guard of transaction manager '" + manager + "'", e);
     } catch (IllegalArgumentException e) {
       throw Coverage.cannotFence(
@@ -117,8 +118,8 @@ final class GuardCheck implements SmartInitializingSingleton {
   }
 
   /**
-   * Warns of the data sources that are not covered. Only a connection could tell which are
-   * replicas, and the work may never need such a connection.
+   * If the managers are listed, warns that the unfenced data sources may be replicas. Only a
+   * connection could tell which are replicas, and the work may never need such a connection.
    */
   private void warnOfReplicas() {
     List<String> unchecked = dataSources(bean -> !isCovered(bean));
@@ -152,7 +153,10 @@ final class GuardCheck implements SmartInitializingSingleton {
     }
   }
 
-  /** A replica is covered by the primary that stands in for it. */
+  /**
+   * Reports whether a data source is fenced, or is a replica whose primary stands in for it under a
+   * lease.
+   */
   private static boolean isCovered(DataSourceBean bean) {
     return bean.isFenced() || (bean.isHooked() && bean.substitute().isPresent());
   }

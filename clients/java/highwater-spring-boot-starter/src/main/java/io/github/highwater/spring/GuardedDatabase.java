@@ -48,7 +48,8 @@ class GuardedDatabase {
   /** Returns the connection of this thread's transaction. */
   final Connection connection() {
     if (boundResource() instanceof ConnectionHolder holder) {
-      // The holder would cache the connection, even though Hibernate may release it at the commit.
+      // Bypass the holder, which would cache the connection although Hibernate may release it at
+      // the commit.
       return holder.getConnectionHandle().getConnection();
     }
     throw new IllegalStateException(
@@ -109,8 +110,8 @@ class GuardedDatabase {
   }
 
   /**
-   * Reports the errors of commits and rollbacks as the manager translates them. Spring shows a
-   * listener only the errors that remain a {@code TransactionException}.
+   * Passes the errors of commits and rollbacks to an observer when the manager translates them.
+   * Spring shows a listener only the errors that remain a {@code TransactionException}.
    */
   void onCompletionError(Consumer<RuntimeException> observer) {
     if (manager instanceof JdbcTransactionManager jdbc) {

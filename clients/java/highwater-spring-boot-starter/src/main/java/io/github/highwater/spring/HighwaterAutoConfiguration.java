@@ -67,7 +67,7 @@ public final class HighwaterAutoConfiguration {
   @Bean
   static FencingPostProcessor highwaterFencingPostProcessor(
       Environment environment, ConfigurableListableBeanFactory beans) {
-    // Post-processors are created before the properties bean.
+    // Bind the settings here, because post-processors are created before the properties bean.
     return new FencingPostProcessor(
         new Coverage(
             beans,

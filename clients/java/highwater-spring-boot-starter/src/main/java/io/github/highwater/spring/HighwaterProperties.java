@@ -231,7 +231,7 @@ public record HighwaterProperties(
         "highwater." + property + " is invalid: " + cause.getMessage(), cause);
   }
 
-  /** Omits the API key. */
+  /** Returns a description that omits the API key. */
   @Override
   public String toString() {
     return "HighwaterProperties[endpoints=" + endpoints + "]";

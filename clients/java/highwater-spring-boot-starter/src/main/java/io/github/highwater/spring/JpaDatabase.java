@@ -37,7 +37,10 @@ final class JpaDatabase extends GuardedDatabase {
     return List.of(dataSource(), factory);
   }
 
-  /** With open-in-view, Hibernate keeps a connection from a request's first query to its end. */
+  /**
+   * Also finds the connection that Hibernate keeps with open-in-view, from a request's first query
+   * to its end.
+   */
   @Override
   Optional<Connection> heldConnection() {
     return super.heldConnection()
@@ -52,8 +55,8 @@ final class JpaDatabase extends GuardedDatabase {
   }
 
   /**
-   * A JDBC manager does not recognize a JPA transaction as a transaction. It begins its own
-   * transaction on the same connection, as Spring Batch does for its metadata.
+   * Returns true, because a JDBC manager does not recognize a JPA transaction as a transaction. It
+   * begins its own transaction on the same connection, as Spring Batch does for its metadata.
    */
   @Override
   boolean sharesConnections() {

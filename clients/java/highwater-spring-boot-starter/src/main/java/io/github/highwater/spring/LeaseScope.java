@@ -16,7 +16,7 @@ public final class LeaseScope {
   private final List<LeaseScope> threadScopes = OPEN.get();
   private final Thread owner = Thread.currentThread();
   private final Lease lease;
-  private Suspension suspension; // confined to the owner
+  private Suspension suspension; // used only by the thread that opened the scope
 
   private LeaseScope(Lease lease, Suspension suspension) {
     this.lease = lease;
@@ -24,8 +24,8 @@ public final class LeaseScope {
   }
 
   /**
-   * Binds a lease to this thread. The suspension, which may be null, ends when this thread unbinds
-   * the scope.
+   * Binds a lease to this thread, and returns the new scope. The {@link Suspension}, which may be
+   * null, ends when this thread unbinds the scope.
    */
   static LeaseScope open(Lease lease, Suspension suspension) {
     LeaseScope scope = new LeaseScope(lease, suspension);

@@ -103,7 +103,8 @@ public final class LeaseTemplate {
   public Optional<LeaseScope> tryOpen(String name, HoldOptions options) {
     var seal = Seal.prepare(name, coverage);
     if (seal.suspends() && TransactionSynchronizationManager.isSynchronizationActive()) {
-      // Spring would fail if the scope were still open when it next used the synchronizations.
+      // Refuse, because the scope would suspend Spring's transaction synchronizations, and Spring
+      // would fail if the scope were still open when it next used them.
       throw new IllegalStateException(
           "cannot lock "
               + name

@@ -14,7 +14,7 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * A transaction of a fenced manager, from its start until its last callback has returned. If it has
  * presented tokens, this class checks them before the commit and reports the outcome.
  */
-@SuppressWarnings("ReferenceEquality") // it tracks particular instances
+@SuppressWarnings("ReferenceEquality") // transactions and resources are compared by identity
 final class ManagedTransaction implements TransactionSynchronization {
   private static final ThreadLocal<List<ManagedTransaction>> ALL =
       ThreadLocal.withInitial(ArrayList::new);
@@ -65,7 +65,8 @@ final class ManagedTransaction implements TransactionSynchronization {
 
   void present(List<Lease> leases) {
     if (execution.isReadOnly()) {
-      // A read-only transaction cannot claim, and the seal has made its reads current.
+      // A read-only transaction cannot present tokens, and need not: after the seal, its reads are
+      // current.
       leases.forEach(Lease::check);
       database.requirePrimary();
     } else {
@@ -92,13 +93,19 @@ final class ManagedTransaction implements TransactionSynchronization {
     cleanups.add(0, action);
   }
 
-  /** Comes first, so that the application's callbacks find the transaction finished. */
+  /**
+   * Puts this synchronization first, so that the application's callbacks find the transaction
+   * finished.
+   */
   @Override
   public int getOrder() {
     return HIGHEST_PRECEDENCE;
   }
 
-  /** Runs after any manager's inner transaction, which may have ended this transaction's claim. */
+  /**
+   * Presents the tokens again if necessary. Spring calls this after any manager's inner
+   * transaction, which may have ended this transaction's claim.
+   */
   @Override
   public void resume() {
     if (claim != null && !finished && database.sharesConnections()) {
@@ -106,7 +113,10 @@ final class ManagedTransaction implements TransactionSynchronization {
     }
   }
 
-  /** Stops watching the connection, because the next commit is the manager's own. */
+  /**
+   * Stops watching the connection for the work's commits, because the next commit is the manager's
+   * own.
+   */
   @Override
   public void beforeCompletion() {
     stopWatching.run();
@@ -129,10 +139,12 @@ final class ManagedTransaction implements TransactionSynchronization {
     }
   }
 
-  /** Checks the claim. It runs after the application's synchronizations. */
+  /**
+   * Throws unless the claim allows the commit. It runs after the application's synchronizations.
+   */
   void checkBeforeCommit() {
     if (claim == null || execution.isRollbackOnly()) {
-      return; // JPA rolls back in its commit
+      return; // nothing will be committed: JPA's commit rolls a rollback-only transaction back
     }
     try {
       claim.beforeCommit();
@@ -158,7 +170,9 @@ final class ManagedTransaction implements TransactionSynchronization {
       return;
     }
     if (refusal != null) {
-      throw counts.failed(refusal); // Spring replaces the refusal if the rollback fails too
+      // Throw the error of checkBeforeCommit again, because Spring replaces it if the rollback
+      // fails too.
+      throw counts.failed(refusal);
     }
     if (failure instanceof RuntimeException error) {
       failed(error);

@@ -23,16 +23,20 @@ final class PersistenceUnits {
 
   private PersistenceUnits() {}
 
-  /** Reports whether a bean makes a factory whose every use waits until it has started. */
+  /**
+   * Reports whether a bean starts an EntityManagerFactory in the background, so that any use of the
+   * factory waits until it has started.
+   */
   static boolean startsInBackground(Object bean) {
     return bean instanceof AbstractEntityManagerFactoryBean factory
         && factory.getBootstrapExecutor() != null;
   }
 
   /**
-   * Covers every factory, because the application can write through a factory that has no manager.
-   * The factories with a manager have passed {@link #obstacle}. Work under a lease may never use
-   * the other factories, so their obstacles are only logged.
+   * Checks every EntityManagerFactory and tracks its entities, because the application can write
+   * through a factory that has no manager. The factories with a manager have passed {@link
+   * #obstacle}. Work under a lease may never use the other factories, so their obstacles are only
+   * logged.
    */
   static void coverAll(ListableBeanFactory beans, HighwaterProperties.Transactions settings) {
     for (String name :
@@ -76,8 +80,8 @@ final class PersistenceUnits {
   }
 
   /**
-   * Returns a risk if the factory can choose a pool for each tenant. Hibernate's providers can also
-   * give all tenants the same pool, and do not reveal whether they do.
+   * Returns the text of a warning if the factory can choose a pool for each tenant. Hibernate's
+   * providers can also give all tenants the same pool, and do not reveal whether they do.
    */
   private static Optional<String> tenants(EntityManagerFactory factory) {
     var hibernate = factory.unwrap(SessionFactoryImplementor.class);

@@ -7,12 +7,17 @@ import org.springframework.boot.jdbc.metadata.DataSourcePoolMetadataProvider;
  * them from a private field of HikariCP's data source, which is empty in a subclass proxy.
  */
 final class PoolMetadata {
-  /** The name of Boot's bean. Without that bean, its interface may be absent. */
+  /**
+   * The name of Spring Boot's provider of HikariCP metrics. The bean is recognized by its name,
+   * because without it, its interface may be absent.
+   */
   static final String HIKARI_PROVIDER = "hikariPoolDataSourceMetadataProvider";
 
   private PoolMetadata() {}
 
-  /** Returns a provider that passes the pools behind the proxies to the given provider. */
+  /**
+   * Wraps a provider of pool metrics so that it receives the real pools instead of their proxies.
+   */
   static Object behindHooks(Object bean) {
     if (bean instanceof DataSourcePoolMetadataProvider provider) {
       return (DataSourcePoolMetadataProvider)

@@ -68,7 +68,9 @@ final class PrimaryUnderLease extends DelegatingDataSource {
   private static Connection readOnly(Connection connection) throws SQLException {
     try {
       if (!connection.getAutoCommit()) {
-        connection.commit(); // the pool's own statements may have begun a transaction
+        // End any transaction that the pool's own statements have begun, so that the mode can
+        // change.
+        connection.commit();
       }
       connection.setReadOnly(true);
       return connection;

@@ -12,8 +12,8 @@ import java.util.concurrent.TimeoutException;
  * database is down, so an attempt has a thread of its own, and only the first attempt gets much
  * time.
  *
- * <p>The first run waits as long as the pool does, or up to 3 s if the reader cannot see a guard.
- * Later runs wait up to 250 ms.
+ * <p>The first attempt gets as long as the pool waits, or up to 3 s if the connection that the work
+ * is reading cannot see a guard. Later attempts get up to 250 ms.
  */
 final class Probe {
   private static final Duration LATER_WAIT = Duration.ofMillis(250);
@@ -26,7 +26,10 @@ final class Probe {
     this.examine = examine;
   }
 
-  /** Starts an attempt unless one is running, and reports whether it finds a writer in time. */
+  /**
+   * Starts an attempt unless one is running, and reports whether it finds in time that the data
+   * source can seal.
+   */
   boolean findsWriter(Duration firstWait) {
     FutureTask<Access> current;
     long left;

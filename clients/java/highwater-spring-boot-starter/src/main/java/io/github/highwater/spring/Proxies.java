@@ -55,8 +55,8 @@ final class Proxies {
   }
 
   /**
-   * Makes the unwrapping methods return the target. Where a method returns the target, Spring's
-   * first callback returns the proxy instead.
+   * Makes a proxy's unwrapping methods return the target. By default, Spring replaces such a result
+   * with the proxy.
    */
   @SuppressWarnings("ReferenceEquality")
   private static void letUnwrap(Factory proxy, Object target) {

@@ -21,35 +21,39 @@ import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /**
- * Seals the databases of the transaction managers, and of data sources without a hook, for one
- * thread's work under one lease.
+ * Seals the databases of the transaction managers, and of data sources without a {@link
+ * DataSourceHook}, for one thread's work under one lease.
  *
  * <p>Threads that each hold a connection and wait for another can exhaust a pool for good. So a
  * thread that holds a connection seals on that connection. Where it cannot, it leaves the seal to
  * the {@link DataSourceHook}, which seals on the first connection that the work borrows.
  */
 final class Seal {
-  /** The time allowed where no acquisition gives a limit. */
+  /** The time limit of a seal that is not part of an acquire, which would give its own limit. */
   static final Duration LIMIT = Duration.ofSeconds(10);
 
   private final Coverage coverage;
   private final Map<String, GuardedDatabase> databases;
-  private final Map<DataSource, String> managers = new LinkedHashMap<>(); // for error messages
+  // The name of each data source's transaction manager, for error messages.
+  private final Map<DataSource, String> managers = new LinkedHashMap<>();
   private final Map<DataSource, Connection> usable = new HashMap<>();
   private boolean canDefer;
   private boolean holdsConnection;
   private boolean suspends;
-  private boolean connectionsReturned; // guarded by this
+  // Whether the acquire has returned, after which the sealer must not use the caller's connections.
+  // Guarded by this.
+  private boolean connectionsReturned;
 
   private Seal(Coverage coverage, Map<String, GuardedDatabase> databases) {
     this.coverage = coverage;
     this.databases = databases;
-    // A data source without a hook could lead to the same database, and be read before the seal.
+    // The seal can wait for the work's first connection only if every data source has a hook. One
+    // without a hook could lead to the same database, and be read before the seal.
     canDefer = coverage.dataSources().stream().allMatch(DataSourceBean::isHooked);
   }
 
   /**
-   * Examines this thread, and changes nothing.
+   * Returns a seal that suits this thread's transactions and connections. It changes nothing yet.
    *
    * @throws IllegalStateException if the work could still see data from before the seal
    */
@@ -96,8 +100,8 @@ final class Seal {
   }
 
   /**
-   * Examines a data source whose connection may be bound to this thread. Unless a bound connection
-   * is hidden, the work reads on it without passing the hook.
+   * Notes whether a connection of the data source is bound to this thread, and must be hidden from
+   * the work. Unless it is hidden, the work reads on it and bypasses the {@link DataSourceHook}.
    */
   private void add(DataSourceBean bean) {
     bean.inspect();
@@ -112,7 +116,8 @@ final class Seal {
 
   private static boolean mayHaveGuard(ConnectionHolder bound) {
     try {
-      // After a suspension, Spring borrows again only when the holder is next used.
+      // The holder can be empty: after a suspension, Spring borrows again only when it is next
+      // used.
       return bound.getConnectionHandle() != null && Access.of(bound.getConnection()) != Access.NONE;
     } catch (SQLException | UnavailableException broken) {
       return true;
@@ -162,8 +167,8 @@ final class Seal {
     try {
       return hold.apply(options.seal(sealer));
     } finally {
-      // The client seals on a thread of its own, and does not wait for that thread once the hold
-      // has given up.
+      // From now on, the sealer must leave this thread's connections alone. It runs on one of the
+      // client's threads, which can outlast an acquire that has given up.
       synchronized (this) {
         connectionsReturned = true;
       }
@@ -185,7 +190,7 @@ final class Seal {
   }
 
   private void apply(DataSource dataSource, Lease lease, Duration limit) {
-    // Looked up before the seal, during which a scope can replace the beans.
+    // Look the beans up before the seal, during which a Spring scope can replace them.
     List<DataSourceBean> beans = coverage.behind(dataSource);
     if (!onHeldConnection(usable.get(dataSource), lease, limit)) {
       if (holdsConnection && canDefer && DataSourceHook.behind(dataSource).isPresent()) {

@@ -35,8 +35,8 @@ import org.springframework.util.ReflectionUtils;
 /**
  * Refuses to write, under a lease, an entity that was loaded without that lease and has changed in
  * the database since. The write would undo another holder's write with a valid token, so no guard
- * can reject it. A version is not enough: it does not cover the children of a one-to-many
- * association.
+ * can reject it. A version column is not enough: it does not change with the children of a
+ * one-to-many association.
  *
  * <p>Entities are recorded even without a lease, because any of them can be saved under a lease
  * later.
@@ -52,7 +52,8 @@ final class StaleEntityCheck
         PreCollectionRemoveEventListener {
 
   /**
-   * The state that the database held, and the leases under which that state is known to be current.
+   * An entity's state in the database when it was loaded or saved, and the leases under which that
+   * state is known to be current.
    */
   private record Loaded(EntityPersister persister, Object state, List<Lease> leases) {}
 
@@ -71,7 +72,7 @@ final class StaleEntityCheck
     try {
       listeners.getEventListenerGroup(EventType.MERGE).prependListener(check);
     } catch (EventListenerRegistrationException duplicate) {
-      return; // another transaction manager shares this factory
+      return; // the check is already installed, because another manager shares this factory
     }
     listeners.getEventListenerGroup(EventType.POST_LOAD).appendListener(check);
     listeners.getEventListenerGroup(EventType.POST_INSERT).appendListener(check);
@@ -109,7 +110,7 @@ final class StaleEntityCheck
 
   @Override
   public void onMerge(MergeEvent event) {
-    if (Hibernate.isInitialized(event.getOriginal())) { // a reference has no state to merge
+    if (Hibernate.isInitialized(event.getOriginal())) { // an uninitialized proxy has no state
       check(Hibernate.unproxy(event.getOriginal()), event);
     }
   }
@@ -117,7 +118,7 @@ final class StaleEntityCheck
   @Override
   public boolean onPreUpdate(PreUpdateEvent event) {
     check(event.getEntity(), event);
-    return false; // no veto
+    return false; // false lets Hibernate continue with the write
   }
 
   @Override
@@ -162,7 +163,10 @@ final class StaleEntityCheck
     loaded.put(entity, new Loaded(earlier.persister(), earlier.state(), leases));
   }
 
-  /** Loads a second copy in the same transaction, without touching the application's session. */
+  /**
+   * Reports whether the entity is unchanged in the database, and so may be written. It loads a
+   * second copy in the same transaction, without touching the application's session.
+   */
   private boolean mayWrite(Object entity, Loaded earlier, boolean merging, Connection connection) {
     EntityPersister persister = earlier.persister();
     Object id = factory.getPersistenceUnitUtil().getIdentifier(entity);

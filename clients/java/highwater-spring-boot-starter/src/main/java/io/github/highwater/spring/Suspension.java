@@ -12,7 +12,8 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * returns, and also exist under the propagations {@code SUPPORTS} and {@code NOT_SUPPORTED}.
  */
 final class Suspension {
-  private final List<TransactionSynchronization> synchronizations; // null if they were inactive
+  // The thread's transaction synchronizations, or null if synchronization was inactive.
+  private final List<TransactionSynchronization> synchronizations;
   private final IdentityHashMap<Object, Object> resources = new IdentityHashMap<>();
   private final String name = TransactionSynchronizationManager.getCurrentTransactionName();
   private final boolean active = TransactionSynchronizationManager.isActualTransactionActive();

@@ -20,7 +20,7 @@ final class WeakIdentityMap<V> {
     values.put(new Key(object, collected), value);
   }
 
-  /** Returns null if the object has no value. */
+  /** Returns the value that is attached to the object, or null if there is none. */
   V get(Object object) {
     return values.get(new Key(object, null));
   }

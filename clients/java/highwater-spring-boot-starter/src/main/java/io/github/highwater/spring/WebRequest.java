@@ -27,7 +27,8 @@ final class WebRequest {
     request.registerDestructionCallback(
         "highwater." + UUID.randomUUID(),
         () -> {
-          // Applications copy a request's attributes to workers, whose jobs outlast the request.
+          // Run the action only if this thread is the request's own. Applications copy a request's
+          // attributes to workers, whose jobs outlast the request.
           if (thread.equals(Thread.currentThread())) {
             action.run();
           }

@@ -31,7 +31,7 @@ final class Refusals {
     return problem("sequence-exists", 409, "The sequence exists", name + " is already in use");
   }
 
-  /** Returns a map to which the caller may add fields. */
+  /** Returns a lease-held error, to which the caller may add fields. */
   static Map<String, Object> held(String reason, String detail, long remainingMs) {
     var problem = problem("lease-held", 409, "The resource is held", detail);
     problem.put("reason", reason);

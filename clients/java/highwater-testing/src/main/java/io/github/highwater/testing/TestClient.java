@@ -45,7 +45,8 @@ public final class TestClient implements Client {
   private final Context context;
   private final MemoryCluster cluster;
   private final DefaultClient client;
-  private final Map<String, HeldLease> rivals = new HashMap<>(); // confined to the loop
+  // The leases that takeOver has returned, by resource. Used only on the I/O loop's thread.
+  private final Map<String, HeldLease> rivals = new HashMap<>();
 
   /** Creates a client whose default holder is "test". */
   public TestClient() {
@@ -109,7 +110,7 @@ public final class TestClient implements Client {
   @Override
   public Lease hold(String name, HoldOptions options) {
     HeldLease lease = client.hold(name, options);
-    // The lease may have been revoked just after its grant, when tell() could not find it yet.
+    // Report a revocation that came just after the grant, when tell() could not find the lease yet.
     onLoop(() -> {
       if (!cluster.holds(lease.resource(), lease.token())) {
         tell(lease.resource(), lease.token(), "revoked");

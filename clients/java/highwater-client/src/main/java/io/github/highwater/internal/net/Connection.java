@@ -88,7 +88,8 @@ final class Connection {
     } catch (IOException e) {
       error = e;
     }
-    // With TLS 1.3, a server rejects our certificate only after we have written the request.
+    // With TLS, a connection counts as established only once it has a response: in TLS 1.3, a
+    // server rejects our certificate only after we have written the request.
     boolean accepted = pool.endpoint.secure() ? responded() : output.position() > 0;
     if (!established && accepted) {
       established = true;

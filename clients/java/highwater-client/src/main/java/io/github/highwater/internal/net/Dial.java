@@ -15,7 +15,9 @@ import java.util.List;
 import java.util.Queue;
 import java.util.function.Consumer;
 
-/** Connects to the address in a host's slot, or to another address if the first does not accept. */
+/**
+ * Connects to a chosen address of a {@link Host}, or to another if that address does not accept.
+ */
 final class Dial {
   private static final double STAGGER_MS = 250;
 
@@ -47,7 +49,10 @@ final class Dial {
     stagger = loop.timer(this::tryNext);
   }
 
-  /** Calls one of the consumers in a later step of the loop, unless the dial is cancelled. */
+  /**
+   * Starts connecting. Unless the dial is cancelled, it reports its success or failure in a later
+   * step of the loop.
+   */
   void start() {
     host.whenResolved(onResolved);
   }

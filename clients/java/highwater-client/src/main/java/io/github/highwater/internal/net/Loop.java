@@ -65,7 +65,9 @@ public final class Loop implements Executor {
     return new Timer(action);
   }
 
-  /** Replaces the channel's interest and handler. */
+  /**
+   * Sets the operations to wait for on a channel, and the action to run when one of them is ready.
+   */
   SelectionKey watch(SocketChannel channel, int operations, Runnable ready) throws IOException {
     return channel.register(selector, operations, ready);
   }
@@ -74,7 +76,7 @@ public final class Loop implements Executor {
     try {
       closeable.close();
     } catch (IOException _) {
-      // The descriptor is gone either way.
+      // Ignored, because the descriptor is released even if closing fails.
     }
   }
 
@@ -99,7 +101,7 @@ public final class Loop implements Executor {
     try {
       threads.warn("unexpected failure in the client's I/O thread", failure);
     } catch (OutOfMemoryError _) {
-      // Logging needs memory too.
+      // Logging needs memory too, so the failure stays unlogged.
     }
   }
 
@@ -112,7 +114,8 @@ public final class Loop implements Executor {
     } else {
       selector.select((long) Math.ceil(delay));
     }
-    // Sockets come first: after a pause, a response that has arrived beats its timeout.
+    // Serve the sockets before the timers, so that after a pause, a response that has arrived does
+    // not time out.
     for (var ready = selector.selectedKeys().iterator(); ready.hasNext(); ) {
       SelectionKey key = ready.next();
       ready.remove();
@@ -123,7 +126,8 @@ public final class Loop implements Executor {
     for (double now = now(); !timers.isEmpty() && timers.first().due <= now; ) {
       timers.pollFirst().action.run();
     }
-    // Later tasks wait for the next turn, so that busy callers cannot starve renewals.
+    // Tasks that are submitted meanwhile wait for the next turn, so that busy callers cannot starve
+    // renewals.
     for (int count = tasks.size(); count > 0; count--) {
       tasks.remove().run();
     }

@@ -5,7 +5,9 @@ import java.util.Queue;
 import java.util.concurrent.Executor;
 import java.util.function.ObjLongConsumer;
 
-/** Delivers items in order, on a borrowed thread. When full, it drops the oldest. Thread-safe. */
+/**
+ * Delivers items in order, on a thread of an executor. When full, it drops the oldest. Thread-safe.
+ */
 public final class Mailbox<T> {
   private final Executor executor;
   private final int capacity;

@@ -72,9 +72,10 @@ final class Pem {
    */
   private static byte[] toPkcs8(byte[] key, PublicKey match) {
     byte[] info = match.getEncoded();
-    int start = 2 + (info[1] < 0 ? info[1] & 0x7f : 0); // skips a tag and a short or long length
+    // Skip the DER tag and the length, in its short or long form.
+    int start = 2 + (info[1] < 0 ? info[1] & 0x7f : 0);
     var fields = new ByteArrayOutputStream();
-    fields.writeBytes(new byte[] {2, 1, 0}); // version 0
+    fields.writeBytes(new byte[] {2, 1, 0}); // the DER integer 0, which is the version
     fields.write(info, start, 2 + info[start + 1]);
     fields.writeBytes(der(OCTET_STRING, key));
     return der(SEQUENCE, fields.toByteArray());

@@ -66,7 +66,10 @@ public final class Pool {
     }
   }
 
-  /** Falls back on an idle connection, which may work while no new connection can be opened. */
+  /**
+   * Sends the request on an idle connection instead, if there is one: it may still work while no
+   * new connection can be opened.
+   */
   void cannotOpen(Exchange exchange, IOException error) {
     if (idle.isEmpty()) {
       exchange.fail(error);

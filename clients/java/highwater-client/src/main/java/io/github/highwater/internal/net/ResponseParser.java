@@ -15,7 +15,8 @@ import java.util.zip.GZIPInputStream;
 
 /** Parses one HTTP/1 response from pieces of any size. */
 final class ResponseParser {
-  private static final int MAX_BYTES = 4 << 20; // far above the response to the largest batch
+  // The limit on a response's size. It is far above the response to the largest batch.
+  private static final int MAX_BYTES = 4 << 20;
   private static final int MAX_HEADERS = 1000;
   private static final Pattern STATUS_LINE = Pattern.compile("(?s)HTTP/1\\.[01] [1-9]\\d\\d( .*)?");
 

@@ -17,7 +17,7 @@ public final class SmallFiles {
    * secret itself.
    */
   public static String read(Path path, int maxBytes) throws IOException {
-    if (!Files.isRegularFile(path)) { // a pipe would block
+    if (!Files.isRegularFile(path)) { // reading a pipe would block
       throw new IOException("it does not exist or is not a regular file");
     }
     byte[] bytes;
@@ -29,7 +29,7 @@ public final class SmallFiles {
       throw new IOException("it is larger than " + maxBytes + " bytes");
     }
     String text = new String(bytes, ISO_8859_1);
-    // What matters in these files is ASCII, to which UTF-16 only adds zero bytes.
+    // Decode UTF-16 by dropping its zero bytes, which suffices because only ASCII matters here.
     boolean utf16 = text.startsWith("\377\376") || text.startsWith("\376\377");
     return utf16 ? text.substring(2).replace("\0", "") : text.replaceFirst("^\357\273\277", "");
   }

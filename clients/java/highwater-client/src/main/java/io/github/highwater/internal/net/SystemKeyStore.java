@@ -15,7 +15,7 @@ import javax.net.ssl.KeyManagerFactory;
 final class SystemKeyStore {
   private SystemKeyStore() {}
 
-  /** Returns null if the JVM has no key store. */
+  /** Returns the key managers of the JVM's key store, or null if it has none. */
   static KeyManager[] keyManagers() {
     String file = property("", "");
     if (file.isEmpty()) {
@@ -33,7 +33,8 @@ final class SystemKeyStore {
       factory.init(store, type.equals("PKCS11") ? null : password);
       return factory.getKeyManagers();
     } catch (GeneralSecurityException | IOException e) {
-      // Programs that need no client certificate must start despite a key store meant for others.
+      // Only warn: a program that needs no client certificate must start even if the key store,
+      // which may be meant for other code, cannot be loaded.
       System.getLogger("io.github.highwater")
           .log(
               System.Logger.Level.WARNING,

@@ -59,7 +59,8 @@ public final class Threads implements Executor {
 
   Thread create(String name, Runnable task) {
     all.removeIf(thread -> thread.getState() == Thread.State.TERMINATED);
-    Thread thread = new Thread(null, task, name, 0, false); // inherits no thread-local values
+    // The new thread inherits no thread-local values from the caller.
+    Thread thread = new Thread(null, task, name, 0, false);
     thread.setDaemon(true);
     all.add(thread);
     return thread;

@@ -26,7 +26,7 @@ public final class Tls {
   private final PemSource key;
   private String trustPem;
   private String identityPem;
-  private TrustManager[] trust; // null for the JVM's roots
+  private TrustManager[] trust; // null to trust the JVM's root certificates
   private KeyManager[] identity;
   // Replaced when the files change, so that no older session is resumed.
   private SSLContext context;
@@ -163,7 +163,8 @@ public final class Tls {
   }
 
   private static KeyStore emptyStore() throws GeneralSecurityException, IOException {
-    KeyStore store = KeyStore.getInstance("JKS"); // PKCS12 would spend time on deriving a password
+    // Use JKS, because PKCS12 would spend time on deriving a key from a password.
+    KeyStore store = KeyStore.getInstance("JKS");
     store.load(null, null);
     return store;
   }

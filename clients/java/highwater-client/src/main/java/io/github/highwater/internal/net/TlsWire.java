@@ -9,7 +9,9 @@ import javax.net.ssl.SSLEngineResult.HandshakeStatus;
 import javax.net.ssl.SSLEngineResult.Status;
 import javax.net.ssl.SSLException;
 
-/** A wire through the JDK's TLS engine. It consumes no output until the handshake is complete. */
+/**
+ * Moves bytes through the JDK's TLS engine. It consumes no output until the handshake is complete.
+ */
 final class TlsWire implements Wire {
   private final SocketChannel channel;
   private final ByteBuffer plaintext;
@@ -55,7 +57,8 @@ final class TlsWire implements Wire {
     if (task != null) {
       task.run();
       if (engine.isInboundDone()) {
-        engine.wrap(ByteBuffer.allocate(0), outgoing.clear()); // throws the task's failure
+        // The handshake's task has failed, and this call throws its error.
+        engine.wrap(ByteBuffer.allocate(0), outgoing.clear());
       }
     }
     return task != null;

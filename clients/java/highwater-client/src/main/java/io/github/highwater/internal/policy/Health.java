@@ -5,13 +5,14 @@ import java.util.function.DoubleSupplier;
 /** What the calls of one client have learned about the cluster. Not thread-safe. */
 public final class Health {
   private static final double SLOW_RESPONSE = 250;
-  // How many retries and hedges can be in vain before they are throttled.
+  // The retry budget: how many retries and hedges of failed calls are allowed before throttling.
   private static final int FULL_BUDGET = 10;
-  // How long the latency and the budget are kept without an update.
+  // How long the measured latency and the used retry budget are kept without an update.
   private static final double MEMORY = 30_000;
-  // How often a write is sent although it seems hopeless, to notice a recovery.
+  // The time between writes that are sent although they will probably time out, to notice a
+  // recovery.
   private static final double PROBE_INTERVAL = 500;
-  // How long an idle client still refuses writes because of its last sample.
+  // How long an idle client still refuses writes because its last response was slow.
   private static final double STALE_AFTER = 4000;
 
   // The number of endpoints that the user gave, which come first. The others are further addresses
@@ -22,7 +23,8 @@ public final class Health {
   int preferred; // the endpoint at which calls begin
 
   private double lastWrite;
-  // When a hopeless write last began. It is reset once that write or a later call is settled.
+  // When a write with less time left than the sustained latency last began, to probe for a
+  // recovery. It is reset once that write or a later call is settled.
   private double lastProbe = -Schedule.NEVER;
   private double latency; // a recent peak of the response time
   private double sustained;
@@ -57,7 +59,8 @@ public final class Health {
   }
 
   /**
-   * Records an attempt of a write. Only a hopeless write counts as a probe, because any other write
+   * Records that an attempt of a write begins. It is hopeless if it has less time left than
+   * responses take. Only a hopeless write counts as a probe for a recovery, because any other write
    * may be slow just because it is large.
    */
   void wrote(double now, boolean hopeless) {
@@ -111,7 +114,10 @@ public final class Health {
     slowSince = Math.min(slowSince, now);
   }
 
-  /** Reports whether one call should now hedge despite the latency: only its node may be slow. */
+  /**
+   * Reports whether one call should hedge early despite the high latency, in case only its node is
+   * slow.
+   */
   boolean recheck(double now) {
     boolean due = now - slowSince >= MEMORY;
     if (due) {

@@ -17,7 +17,7 @@ public final class Schedule {
   /** The time of something that does not happen, and the timeout of a call without one. */
   public static final double NEVER = Double.POSITIVE_INFINITY;
 
-  /** The least to which a short timeout reduces a delay. */
+  /** The shortest that a delay gets when it is scaled down to fit a short timeout. */
   public static final double MIN_DELAY = 100;
 
   private static final double HEDGE_DELAY = 500;
@@ -29,9 +29,10 @@ public final class Schedule {
   // failover.
   private static final double SHORT_TIMEOUT = 4000;
   private static final double NODE_RETRY_AFTER = 1000;
-  // Short enough for a waiter to keep its place, and for a release to be tried again.
+  // The cap on a Retry-After that must be short: for a waiter to stay queued, or for a release to
+  // be tried again.
   private static final double BRIEF_RETRY_AFTER = 4000;
-  // How many nodes to expect behind fewer endpoints, which may be load balancers.
+  // The number of nodes to assume if fewer endpoints are listed, which may be load balancers.
   private static final int MIN_NODES = 3;
   // How long a call continues after 401s while its API key may yet be accepted.
   private static final double KEY_GRACE = 10_000;
@@ -46,19 +47,20 @@ public final class Schedule {
   private Attempt newest;
   private double due;
   private boolean failOver; // the next attempt goes to the next endpoint
-  private boolean avoided; // the call has steered other calls away from an endpoint
+  private boolean avoided; // whether this call has failed over, moving the preferred endpoint
   private boolean endedInDoubt;
   private boolean refused;
 
   // The fields below are reset when a node confirms that the wait is queued.
   private double since;
   private int failovers;
-  private int refusals; // BUSY responses and 401s
+  private int refusals; // the number of BUSY responses and 401s
   private final BitSet refusers = new BitSet(); // the endpoints that have sent a 401
-  private int oldKeyUntil; // the last attempt that began before the first 401
+  private int oldKeyUntil; // the number of the last attempt that began before the first 401
   private double backoff;
-  private double retryAfter; // the longest Retry-After of this round
-  private boolean brief; // a failure of this round asked for at most BRIEF_RETRY_AFTER
+  private double retryAfter; // the longest Retry-After in this round of the endpoints
+  // Whether a failure in this round had a Retry-After of at most BRIEF_RETRY_AFTER.
+  private boolean brief;
 
   /**
    * Begins a call whose first attempt is due.
@@ -78,8 +80,8 @@ public final class Schedule {
   }
 
   /**
-   * Returns the time between the refreshes of a wait. Each refresh is a write, so the interval
-   * grows with the number of waiters.
+   * Returns the time after which a waiting acquire is refreshed, which means sent to its node
+   * again. Each refresh is a write, so the interval grows with the number of waiters.
    */
   public static double refreshInterval(int waiters) {
     return min(max(1000, 5.0 * waiters), 30_000);
@@ -133,7 +135,10 @@ public final class Schedule {
     health.refund();
   }
 
-  /** Records any other result of an attempt. */
+  /**
+   * Records an attempt that neither succeeded nor was DECIDED, and schedules the next attempt, if
+   * any.
+   */
   public void failed(double now, Attempt attempt, Verdict verdict, int waiters) {
     Outcome outcome = verdict.outcome();
     boolean unauthenticated = outcome == Outcome.KEY_UNKNOWN || outcome == Outcome.KEY_REFUSED;
@@ -153,13 +158,14 @@ public final class Schedule {
 
     if (isFinal(now, outcome)) {
       due = NEVER;
-      // A read has no outcome to learn, and a waiter that is denied could not renew its lease.
+      // End a read, or a wait whose key was refused, without awaiting the open attempts. A read has
+      // no outcome to learn, and a waiter without a valid key could not renew its lease.
       boolean denied = outcome == Outcome.DENIED || unauthenticated;
       refused = kind == CallKind.READ || (kind == CallKind.WAIT && denied);
     } else if (outcome == Outcome.QUEUED) {
       refreshIn(
           now, newestOpen() ? refreshInterval(max(verdict.position(), waiters)) : MIN_BACKOFF);
-    } else if (attempt.number() == newest.number()) { // an older attempt was hedged already
+    } else if (attempt.number() == newest.number()) { // only the newest's failure starts a retry
       failOverIn(now, (failovers + 1) % health.endpoints == 0 ? endRound(now) : 0);
     }
   }
@@ -195,7 +201,8 @@ public final class Schedule {
   }
 
   private double hedgeDelay(double now) {
-    // An eighth leaves time for several attempts: a balancer may pick the failed node again.
+    // Usually hedge after at most an eighth of the timeout, which leaves time for several attempts:
+    // a load balancer may pick the failed node again.
     double delay =
         reachedMajority() ? share(3) : min(max(HEDGE_DELAY, (now - since) / 2), share(8));
     delay = max(min(delay, LONG_HEDGE_DELAY), patience);
@@ -225,12 +232,14 @@ public final class Schedule {
     boolean waits = kind == CallKind.WAIT;
     return switch (outcome) {
       case REJECTED, DENIED -> true;
-      // An overload is worth waiting out to learn an outcome. Waits are limited per node.
+      // Retry a busy response if another attempt may have been applied, to learn its outcome. A
+      // waiting acquire also tries the other nodes, because the limit on waits is per node.
       case BUSY -> !inDoubt() && (!waits || refusals >= max(health.endpoints, MIN_NODES));
       case KEY_UNKNOWN, KEY_REFUSED -> {
-        // Every endpoint gets an API key that was read after the first refusal.
+        // Whether every endpoint has had its turn with an API key that was read after the first
+        // 401.
         boolean triedAll = refusals > health.endpoints;
-        // The other endpoints may be electing a leader.
+        // Whether only a minority has sent a 401. The other endpoints may be electing a leader.
         boolean minority = 2 * refusers.cardinality() < health.endpoints;
         boolean awaitsFile = outcome == Outcome.KEY_REFUSED && waits && inDoubt();
         boolean mayBeQueued = waits && open.stream().anyMatch(a -> !refusers.get(a.endpoint()));
@@ -262,7 +271,7 @@ public final class Schedule {
     return health.budget(now) == 0 && (kind == CallKind.READ || kind == CallKind.WRITE);
   }
 
-  /** Reports whether the call's duration shows the latency of a commit. */
+  /** Reports whether the call's duration measures the cluster's latency for writes. */
   private boolean sampled() {
     return kind != CallKind.READ && kind != CallKind.WAIT;
   }
