@@ -10,7 +10,7 @@ import (
 // packagedBinary is where the package installs the binary.
 const packagedBinary = "/usr/bin/highwater"
 
-// deb is a Debian package, which only the machines can read.
+// deb is the content and checksum of a Debian package. apply does not parse the package; the machines do.
 type deb struct {
 	content  []byte
 	checksum string
@@ -25,8 +25,9 @@ type Verdict struct {
 	Warnings []string `json:"warnings"`
 }
 
-// check tries a machine's new files, with the binary of the package if there is one. An error means that the machine
-// cannot be used, and says nothing about the files.
+// check tests on a machine whether its node would start with the new files, and stores the result in m.check. It uses
+// the binary of the offered package, if any. An error means that the machine cannot be used, and says nothing about the
+// files.
 func check(ctx context.Context, c connection, m *machine, offered *deb, progress func(string)) error {
 	m.check.version, m.check.level = m.installedVersion, m.installedLevel
 	if offered != nil {
@@ -38,11 +39,11 @@ func check(ctx context.Context, c connection, m *machine, offered *deb, progress
 			return err
 		}
 	}
-	if isTooOld(m.check.version) { // whyTooOld reports this in the plan
+	if isTooOld(m.check.version) { // skip the check; whyTooOld reports the old version in the plan
 		return nil
 	}
 	output, err := c.run(ctx, call{script: "check", input: archive(pick(m.want, m.outdated()))})
-	if failed, ok := errors.AsType[*scriptError](err); ok && !m.isBlank() { // the machine must still lose a revoked API key
+	if failed, ok := errors.AsType[*scriptError](err); ok && !m.isBlank() { // keep the machine usable, so that revoked API keys are removed
 		m.check.failure, m.check.broken = failed.Error(), true
 		return nil
 	} else if err == nil {

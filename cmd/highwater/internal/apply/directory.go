@@ -29,12 +29,12 @@ type directory struct {
 	update  *setup.Update
 	record  directoryRecord
 	lineage lostquorum.Lineage
-	stored  setup.Files // the record and the lineage on disk, by name; nil before the first run
+	stored  setup.Files // the record and lineage files as stored, by file name; nil before the first run
 	// changed means that the run has written to the directory.
 	changed bool
 }
 
-// readDirectory plans the update. It writes nothing.
+// readDirectory reads the cluster's directory, and plans its update. It writes nothing.
 func readDirectory(r Request) (*directory, error) {
 	d := &directory{path: r.Dir, stored: setup.Files{}, lineage: lostquorum.Lineage{Version: versioned.Version}}
 	var err error
@@ -67,7 +67,7 @@ func (d *directory) plan(r Request, rotateJoinKey bool) (err error) {
 	return err
 }
 
-// lists reports whether a node has a directory, or is in another's member list.
+// lists reports whether a node has a subdirectory, or is in another node's member list.
 func (d *directory) lists(id string) bool {
 	for other, files := range d.nodes {
 		if other == id || slices.Contains(listedIDs(settingsOf(files)), id) {
@@ -97,7 +97,8 @@ func load[R directoryRecord | lostquorum.Lineage](d *directory, name string, int
 	return nil
 }
 
-// readRecord loads the directory's record. A directory without a record is adopted with the files that it has.
+// readRecord loads the directory's record. If there is no record yet, it creates one that has the checksums of the
+// nodes' present files.
 func (d *directory) readRecord() error {
 	d.record = directoryRecord{Version: versioned.Version, Adopted: map[string]checksums{}}
 	for id, files := range d.nodes {
@@ -118,7 +119,7 @@ func (d *directory) readRecord() error {
 	return nil
 }
 
-// checkDropped fails if the addresses that the member lists lose could let a second cluster form.
+// checkDropped fails if the update drops addresses from the member lists in a way that could cause a split brain.
 func (d *directory) checkDropped(ctx context.Context, c *nodeapi.Cluster, removed []string) error {
 	if len(d.update.Dropped) == 0 {
 		return nil
@@ -127,7 +128,7 @@ func (d *directory) checkDropped(ctx context.Context, c *nodeapi.Cluster, remove
 	if err != nil {
 		return err
 	}
-	u := *d.update // the plan says more than the warnings that the check adds
+	u := *d.update // use a copy, because CheckDropped adds warnings that the plan makes redundant
 	doubt, err := u.CheckDropped(withoutRemoved(views, removed, d.update.Lists))
 	if doubt != "" {
 		return hint.With(errors.New(doubt), "if every node is stopped, make that change with highwater init --update, and then apply it")
@@ -138,8 +139,9 @@ func (d *directory) checkDropped(ctx context.Context, c *nodeapi.Cluster, remove
 	return err
 }
 
-// withoutRemoved returns the views as they will be after a removal, if three healthy voters stay listed. So the old
-// half of a cluster can be removed in one run once the new half serves.
+// withoutRemoved returns the nodes' views of the cluster without the removed nodes. It changes a view only if at least
+// three healthy voters stay in the member lists. This lets one run remove the old half of a cluster once the new half
+// serves.
 func withoutRemoved(views []survey.View, removed []string, lists func(id, clusterAddr string) bool) []survey.View {
 	views = slices.Clone(views)
 	for i, v := range views {
@@ -172,7 +174,7 @@ func (d *directory) commit() error {
 	if err := d.saveRecord(); err != nil {
 		return err
 	}
-	if len(d.lineage.Abandoned) > 0 { // the update makes the directory forget the abandoned addresses
+	if len(d.lineage.Abandoned) > 0 { // save the abandoned addresses first, because the update deletes them from the settings
 		if err := d.saveLineage(); err != nil {
 			return err
 		}
@@ -181,8 +183,9 @@ func (d *directory) commit() error {
 	return d.update.Apply()
 }
 
-// addRevision notes a run. The caller must save the record before it gives any machine that revision. Otherwise, after
-// an interruption, the machine would be ahead of the directory, which the next run would refuse as outdated.
+// addRevision adds the ID of a run to the directory's record. The caller must save the record before it gives any
+// machine that revision. Otherwise, after an interruption, the machine would be ahead of the directory, which the next
+// run would refuse as outdated.
 func (d *directory) addRevision(revision string) {
 	if !slices.Contains(d.record.Revisions, revision) {
 		d.record.Revisions = append(d.record.Revisions, revision)

@@ -35,8 +35,8 @@ func (f *facts) isMarkedFormed() bool {
 func (r *Run) hasHadLeader() bool { return r.cluster.HasLeader() || r.dir.record.FeatureLevel > 0 }
 
 // markDirectory sets HIGHWATER_FORMED in the directory, so that lost disks do not lead to a second cluster. lacksFormed
-// finds the machines that need the setting too. It records what has happened, so no plan shows it, and a machine gets it
-// even while its other settings wait for a restart.
+// finds the machines that need the setting too. The setting only records a fact, so no plan shows it, and a machine gets
+// it even while its other new settings wait for a restart.
 func (r *Run) markDirectory() error {
 	changed, err := setup.MarkFormed(r.dir.path)
 	r.dir.changed = r.dir.changed || changed

@@ -8,11 +8,12 @@ import (
 // keepRollbackPossible leaves out the steps after which the feature level would rise, unless the request allows that. If
 // such a step is a removal, it refuses the run.
 //
-// It rises once every member responds and supports a higher one. So a member holds it back by running an old binary, or
-// by not running, and its restart, start or removal can each be the step that ends the chance of a rollback.
+// The level rises once every member responds and supports a higher level. A member therefore holds the level back if it runs
+// an old binary, or does not run. Restarting, starting or removing the last such member makes a rollback impossible.
 func (p *planner) keepRollbackPossible() {
 	level := p.featureLevel()
-	// No run has seen the level, and no node responds. But the level cannot exceed what each binary supports.
+	// If no run has recorded the feature level and no node responds, assume the highest level that every installed binary
+	// supports.
 	if level == 0 {
 		for _, m := range p.fit() {
 			if m.hasData && (level == 0 || m.installedLevel < level) {
@@ -26,8 +27,8 @@ func (p *planner) keepRollbackPossible() {
 		return
 	}
 
-	// holders are the members that are certain to hold the level back. A machine that cannot be inspected may return with a
-	// newer binary.
+	// holders are the members that are certain to keep the feature level from rising. A machine that cannot be inspected may
+	// return with a newer binary.
 	holders := map[string]bool{}
 	for _, m := range slices.Concat(p.fit(), usable(p.leaving)) {
 		isMember := p.cluster.IsMember(m.id) || !p.cluster.Exists() && m.hasData
@@ -39,7 +40,8 @@ func (p *planner) keepRollbackPossible() {
 		p.refuseLateJoins(level, holders)
 		return
 	}
-	// raises reports whether a step must be left out. Otherwise, it notes whether the node holds the level back afterwards.
+	// raises reports whether a step would let the feature level rise, and so must be left out. Otherwise, it updates holders
+	// for the time after the step.
 	raises := func(m *machine, verb string, holdsAfterwards bool) bool {
 		mayHold := holders[m.id] || m.failure != "" && p.cluster.IsMember(m.id)
 		isLast := len(holders) == 0 || len(holders) == 1 && holders[m.id]
@@ -60,7 +62,7 @@ func (p *planner) keepRollbackPossible() {
 		}
 		return false
 	}
-	staying := map[string]bool{} // the members that are not removed, so that their successors cannot join
+	staying := map[string]bool{} // the members whose removal is left out, so that their successors cannot join
 	p.drop(func(s step) bool {
 		switch s.action {
 		case actEvict, actRemove:

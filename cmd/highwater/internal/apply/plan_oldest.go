@@ -16,7 +16,7 @@ func isTooOld(v string) bool { return v != "" && version.TooOld(v) }
 // whyTooOld returns why a machine cannot use the binary that its next start would have, or "".
 func (f *facts) whyTooOld(m *machine) string {
 	switch {
-	case !isTooOld(m.check.version), m.check.failure != "": // after a failed upload, the version is not the package's
+	case !isTooOld(m.check.version), m.check.failure != "": // after a failed upload, m.check.version is not the package's version
 		return ""
 	case f.Package != "":
 		return fmt.Sprintf("--package: must have %s or later, not %s", version.Oldest, m.check.version)
@@ -27,7 +27,7 @@ func (f *facts) whyTooOld(m *machine) string {
 // runningTooOld returns the versions of the nodes that run a release before [version.Oldest], by their IDs.
 func (f *facts) runningTooOld() map[string]string {
 	old := map[string]string{}
-	for _, n := range f.cluster.Current.Nodes { // ssh may not reach these members
+	for _, n := range f.cluster.Current.Nodes { // ask the cluster too, because ssh may not reach every member
 		if n.Healthy && isTooOld(n.Version) {
 			old[n.ID] = n.Version
 		}
@@ -43,7 +43,7 @@ func (f *facts) runningTooOld() map[string]string {
 // refuseMixedReleases refuses a plan that starts a node while another runs a release with which it would not work.
 func (p *planner) refuseMixedReleases() {
 	old := p.runningTooOld()
-	for _, s := range p.with(actStart) { // these steps run at once, and first stop any process
+	for _, s := range p.with(actStart) { // ignore nodes that are started: these steps run together, and first stop any old process
 		delete(old, s.id)
 	}
 	for _, s := range p.steps {

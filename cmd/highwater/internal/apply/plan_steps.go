@@ -33,9 +33,10 @@ const (
 type step struct {
 	action   action
 	*machine // nil for actUpdate
-	// names are the files of a copy. Without any, it only updates the machine's record.
+	// names are the files that an actCopy step copies. Without any, the step only updates the machine's record.
 	names []string
-	// replaced means that the machine of an evicted member is its successor's, so the service stays.
+	// replaced means that the removed member's successor uses the same machine, so the service is not stopped or
+	// disabled.
 	replaced bool
 	// reasons say why the node is restarted.
 	reasons []string
@@ -44,9 +45,9 @@ type step struct {
 // plan is what a run does. With refusals, it does nothing.
 type plan struct {
 	refusals []string
-	// checksFailed means that the refusals are the verdicts of the machines' checks.
+	// checksFailed means that the plan is refused because the new files have failed their check on the machines.
 	checksFailed bool
-	// steps are printed and carried out in this order, except that the restarts follow a leader that moves.
+	// steps are printed and carried out in this order, except that the restarts are reordered if the leader changes.
 	steps []step
 
 	// recovery is nil for an ordinary run.
@@ -55,7 +56,7 @@ type plan struct {
 	forms bool
 	// revoked has the identifiers of the revoked API keys, for the machines' records.
 	revoked []string
-	// undone is what keeps the machines from matching the directory even after this plan.
+	// undone has a message for each problem that keeps the machines from matching the directory even after this plan.
 	undone []string
 	notes  []string
 }
@@ -66,7 +67,7 @@ func (p *plan) add(s step) {
 	slices.SortStableFunc(p.steps, func(a, b step) int { return cmp.Compare(a.action, b.action) })
 }
 
-// with returns the steps that have an action. The result shares its elements with p.steps.
+// with returns the steps whose action is a. The result shares its elements with p.steps.
 func (p *plan) with(a action) []step {
 	byAction := func(s step, a action) int { return cmp.Compare(s.action, a) }
 	from, _ := slices.BinarySearchFunc(p.steps, a, byAction)

@@ -17,7 +17,7 @@ import (
 // Step is a line of a plan.
 type Step = lostquorum.Step
 
-// Node is what a plan means for a node's version. A version is empty if it is unknown, or if the node has no binary.
+// Node is a node's version before and after a plan. A version is empty if it is unknown, or if the node has no binary.
 type Node struct {
 	ID            string `json:"id"`
 	Host          string `json:"host"`
@@ -53,7 +53,7 @@ func (p *plan) node(f *facts, m *machine) Node {
 		n.VersionBefore = cmp.Or(member.Version, n.VersionBefore)
 	}
 	n.VersionAfter = n.VersionBefore
-	// The inspection knows the version of the binary on the PATH, but a unit can name another.
+	// The checked version is that of the binary on the PATH, so it does not apply if the unit runs another binary.
 	if p.has(m.id, actStart, actJoin, actRestart) && (m.unitBinary == "" || m.unitBinary == m.binary || f.Package != "") {
 		n.VersionAfter = m.check.version
 	}
@@ -62,7 +62,7 @@ func (p *plan) node(f *facts, m *machine) Node {
 	return n
 }
 
-// lines describes the steps, and adds the cautions.
+// lines returns the plan as it is printed: the steps, followed by any cautions.
 func (p *plan) lines(f *facts) (lines []Step) {
 	if p.recovery != nil {
 		return p.recoveryLines(f)

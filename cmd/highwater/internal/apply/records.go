@@ -4,13 +4,14 @@ import (
 	"slices"
 )
 
-// Two records tell a change from an outdated directory, and from an edit on a machine. Neither holds a secret.
+// These are the files of two records, one in the cluster's directory and one on each machine. With them, a run can tell an
+// intended change from an outdated copy of the directory, and from an edit on a machine. Neither holds a secret.
 const (
 	directoryRecordFile = "applied.json"
 	machineRecordFile   = ".applied"
 )
 
-// directoryRecord is kept in the cluster's directory.
+// directoryRecord is what apply remembers about its earlier runs. It is kept in the cluster's directory.
 type directoryRecord struct {
 	Version int `json:"version"`
 	// Revisions name the runs that have changed a machine from this directory. Each revision is listed here before any
@@ -27,7 +28,7 @@ type directoryRecord struct {
 	Adopted map[string]checksums `json:"adopted"`
 }
 
-// machineRecord is kept beside a node's settings.
+// machineRecord is what apply remembers about one machine. It is kept beside the node's settings.
 type machineRecord struct {
 	Version  int       `json:"version"`
 	Revision string    `json:"revision"`
@@ -38,10 +39,11 @@ type machineRecord struct {
 	New bool `json:"new"`
 }
 
-// checksums has the checksums that each file may have, by its name. A file has two while it is being replaced.
+// checksums maps a file's name to the checksums that the file is expected to have. A file has two while it is being
+// replaced.
 type checksums map[string][]string
 
-// accept reports whether a file may have a checksum. A file that is not listed must be missing.
+// accept reports whether sum is an expected checksum of the named file. A file that is not listed must be missing.
 func (c checksums) accept(name, sum string) bool {
 	return slices.Contains(c[name], sum) || len(c[name]) == 0 && sum == missing
 }

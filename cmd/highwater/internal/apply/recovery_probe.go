@@ -16,14 +16,14 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 )
 
-// probeTimeout bounds a login at an address that should be silent.
+// probeTimeout bounds an ssh login at the address of a machine that is said to be lost.
 const probeTimeout = 10 * time.Second
 
 // changedHostKey matches OpenSSH's refusal of a machine that is not the one it knows.
 var changedHostKey = regexp.MustCompile(`(?i)host key for \S+ has changed|REMOTE HOST IDENTIFICATION HAS CHANGED`)
 
-// listGivenUp notes the machines that are said to be lost, and the machines that nodes move away from. From then on, no
-// survey waits for a lost machine.
+// listGivenUp notes the machines that are said to be lost, and the machines that nodes move away from. From then on, the
+// APIs of the lost machines are not asked.
 func (r *Run) listGivenUp() {
 	f := &r.facts
 	for _, m := range r.allMachines() {
@@ -54,8 +54,8 @@ func (r *Run) listGivenUp() {
 	r.cluster.Nodes = slices.DeleteFunc(slices.Clone(r.cluster.Nodes), func(n nodeapi.Endpoint) bool { return slices.Contains(f.Recovery.Lost, n.ID) })
 }
 
-// probeGivenUp returns why some of the lost or abandoned machines may not be lost. With justDialed, it does not log in to
-// the lost machines again.
+// probeGivenUp returns why some of the lost or abandoned machines may not be lost. justDialed means that ssh has just
+// tried the lost machines, so it does not try them again.
 func (r *Run) probeGivenUp(ctx context.Context, justDialed bool) []string {
 	all := slices.Concat(r.facts.lost, r.facts.lineage.Abandoned)
 	reasons := make([]string, len(all))
@@ -72,8 +72,8 @@ func (r *Run) probeGivenUp(ctx context.Context, justDialed bool) []string {
 	return slices.DeleteFunc(reasons, func(reason string) bool { return reason == "" })
 }
 
-// probe returns "" if nothing at an address can be the node. Its ports may only be closed to the operator, so it tries
-// ssh too.
+// probe returns why a node may still run at its lost or abandoned address, or "". It also tries ssh, because a firewall
+// may hide the node's ports from the operator.
 func (r *Run) probe(ctx context.Context, g lostquorum.GivenUp, logIn func() (_ *machine, failure string)) string {
 	const problem = "%s is not lost, because %s: shut that machine down for good"
 	const orStranger = ". If it is somebody else's, add --stranger %[1]s"
@@ -100,8 +100,8 @@ func (r *Run) probe(ctx context.Context, g lostquorum.GivenUp, logIn func() (_ *
 	return fmt.Sprintf(problem+orStranger, g.Node, open[0]+" responds")
 }
 
-// logIn inspects the machine at an address. It returns nil if ssh fails, or leads to a machine of the run, as it does if
-// its command names the node instead of the host.
+// logIn inspects the machine at an address. It returns nil if ssh fails, or if ssh reaches one of the run's own machines.
+// That happens if the ssh command uses the node's ID instead of the host.
 func (r *Run) logIn(ctx context.Context, g lostquorum.GivenUp) (_ *machine, failure string) {
 	dialing, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

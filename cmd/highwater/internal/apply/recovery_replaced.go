@@ -10,12 +10,12 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 )
 
-// markReplaced names the old clusters in every node's settings, permanently. A node refuses to start with its own cluster
-// among them, so this waits until the old data is set aside.
+// markReplaced writes the old clusters' IDs to HIGHWATER_REPLACES in every node's settings, permanently. Call it only
+// after the old data is set aside, because a node refuses to start if its own cluster is in that list.
 func (r *Run) markReplaced(ctx context.Context) error {
 	h := r.facts.lineage
 	ids := slices.Clone(h.Clusters)
-	for _, m := range r.facts.machines { // a recovery by hand is not in the lineage
+	for _, m := range r.facts.machines { // keep the IDs from a recovery by hand, which the lineage lacks
 		ids = append(ids, setup.Replaced(m.want[settingsFile])...)
 	}
 	slices.Sort(ids)

@@ -15,7 +15,7 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/versioned"
 )
 
-// machineSite is the site of highwater apply --recover.
+// machineSite implements [lostquorum.Site] for highwater apply --recover.
 type machineSite struct{ *Run }
 
 // recover carries out a recovery's plan.
@@ -32,7 +32,7 @@ func (r machineSite) CheckLocks(ctx context.Context) error { return r.checkLocks
 
 func (r machineSite) TakeOver(ctx context.Context) error { return r.updateDirectory(ctx) }
 
-// StoreLineage writes to the directory, and then to each machine.
+// StoreLineage writes the history of recoveries to the directory, and then to each machine.
 func (r machineSite) StoreLineage(ctx context.Context) error {
 	if err := r.dir.saveLineage(); err != nil {
 		return err
@@ -108,7 +108,7 @@ func (r machineSite) SetAside(ctx context.Context, ids []string) error {
 	})
 }
 
-// setPause replaces what pauseLine matches in the machines' settings with other such lines, or with none.
+// setPause replaces the HIGHWATER_PAUSED lines in the machines' settings with lines, which may be empty.
 func (r machineSite) setPause(ctx context.Context, lines []byte) error {
 	return r.onAll(r.locked, func(m *machine, _ connection) error {
 		if lines == nil && !pauseLine.Match(m.have[settingsFile]) {
@@ -128,11 +128,11 @@ func (r machineSite) setPause(ctx context.Context, lines []byte) error {
 func (r machineSite) StartNewCluster(ctx context.Context) error {
 	f := &r.facts
 	founds := f.lineage.Recovery.NewCluster == ""
-	// The old clusters are named only now, because a machine may have been replaced since an interrupted run.
+	// Write HIGHWATER_REPLACES just before the start, because a machine may have been replaced since an interrupted run.
 	if err := r.markReplaced(ctx); err != nil {
 		return err
 	}
-	if founds { // a node that highwater recover has written stores its pause
+	if founds { // empty nodes need the setting, whereas highwater recover stores the pause in the data
 		if err := r.setPause(ctx, []byte("HIGHWATER_PAUSED=true\n")); err != nil {
 			return err
 		}
@@ -148,10 +148,10 @@ func (r machineSite) StartNewCluster(ctx context.Context) error {
 	return lostquorum.Save(ctx, r, func(record *lostquorum.Record) { record.NewCluster = r.cluster.Current.ClusterID })
 }
 
-// StartOthers is an ordinary run, which may start the nodes that are not members yet.
+// StartOthers plans and carries out an ordinary run, which may start the nodes that are not members yet.
 func (r machineSite) StartOthers(ctx context.Context) error {
 	f := &r.facts
-	// An interrupted run may have just started a node.
+	// Wait for nodes that are still joining, which an interrupted run may have just started.
 	joins := func(m *machine) bool { return m.running != nil && !r.cluster.Votes(m.id) }
 	if _, err := r.cluster.Await(ctx, min(lostquorum.SettleTime, f.Wait), func() bool { return !slices.ContainsFunc(r.locked, joins) }); err != nil {
 		return err
@@ -181,7 +181,7 @@ func (r machineSite) StartOthers(ctx context.Context) error {
 // PrepareResume removes HIGHWATER_PAUSED from the machines' settings, so that no restart pauses a node again.
 func (r machineSite) PrepareResume(ctx context.Context) error {
 	if !r.cluster.Grants() {
-		if reasons := r.probeGivenUp(ctx, false); len(reasons) > 0 { // the user may have taken long to confirm
+		if reasons := r.probeGivenUp(ctx, false); len(reasons) > 0 { // probe again: the user may have taken long to confirm
 			return lostquorum.StaysPaused(errors.New(strings.Join(reasons, "; ")))
 		}
 	}

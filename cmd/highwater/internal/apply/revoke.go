@@ -70,9 +70,11 @@ func withOnlyRevocations(have, want setup.Files) setup.Files {
 func (r *Run) adjustKeys(context.Context) error {
 	f := &r.facts
 	r.revokes = slices.ContainsFunc(usable(f.machines), (*machine).hasRevokedKey)
-	// A lost machine must not join with its old API keys. An unfinished attempt has already rotated the join key.
+	// A recovery rotates the join key, so that a lost machine cannot join again, unless an unfinished attempt has already
+	// rotated it.
 	recovers := f.Recovery != nil && !f.forRecovery().Continues() && !f.lineage.Recovery.IsRepeatable()
-	// The lost disk of a replaced node has the join key too. Once its successor has data, the replacement is complete.
+	// A replacement also rotates the join key, because the lost disk has a copy. It does so only until the successor has
+	// data.
 	isReplaced := func(m *machine) bool { return slices.Contains(f.Replace, m.id) && !m.hasData }
 	if recovers || slices.ContainsFunc(f.leaving, r.leavesWithJoinKey) || slices.ContainsFunc(usable(f.machines), isReplaced) {
 		return r.rotateJoinKey()

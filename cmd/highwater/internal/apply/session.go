@@ -26,7 +26,7 @@ import (
 //go:embed remote/*.sh
 var scripts embed.FS
 
-// Limits of one call. They only end the wait for a machine that hangs.
+// These are the timeouts of one call of a remote script. They only end the wait for a machine that hangs.
 const (
 	connectTimeout = 30 * time.Second
 	pingTimeout    = 15 * time.Second
@@ -40,8 +40,8 @@ const keepAliveInterval = 5 * time.Second
 
 var errNoResponse = errors.New("no response")
 
-// connection serves one machine for a whole run. So the machine that was inspected is the one that is changed, and its
-// lock cannot outlive the run. It is not safe for concurrent use.
+// connection runs scripts on one machine, and stays open for a whole run. So the machine that was inspected is the one that
+// is changed, and its lock cannot outlive the run. It is not safe for concurrent use.
 type connection interface {
 	// run returns what the script has printed, also with a *scriptError.
 	run(context.Context, call) (string, error)
@@ -73,10 +73,10 @@ func (e *scriptError) Error() string {
 type session struct {
 	kill      context.CancelFunc
 	stdin     io.WriteCloser
-	writing   sync.Mutex    // keeps a request in one piece
+	writing   sync.Mutex    // keeps concurrent writes from splitting a request
 	responses chan response // closed when ssh has exited; read the next two fields only after that
 	stderr    bytes.Buffer  // what ssh has printed on stderr
-	login     string        // what the login printed, unless the session began
+	login     string        // what the login shell printed, if remote/session.sh never started
 	lost      error
 }
 
