@@ -167,7 +167,7 @@ func (p Pair) save(dir, name string) (Issued, error) {
 		return Issued{}, err
 	}
 	if err := writePEM(made.Certificate, p.Certificate, 0o644); err != nil {
-		os.Remove(made.Key) // useless alone, and it would block a retry
+		os.Remove(made.Key) // a key without its certificate is useless, and would block a retry
 		return Issued{}, err
 	}
 	return made, nil

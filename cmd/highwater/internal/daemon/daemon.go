@@ -49,7 +49,7 @@ func Run(options Options, command func(context.Context, *Process) int) int {
 	signals := make(chan os.Signal, 8)
 	signal.Ignore(outputSignals...)
 	signal.Notify(signals, append(userSignals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT)...)
-	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores SIGHUP
+	if !signal.Ignored(syscall.SIGHUP) { // keep ignoring SIGHUP under nohup
 		signal.Notify(signals, syscall.SIGHUP)
 	}
 
@@ -87,7 +87,7 @@ func Run(options Options, command func(context.Context, *Process) int) int {
 			case ctx.Err() == nil:
 				stop()
 				overdue = time.After(timeout + exitMargin)
-			case sig != syscall.SIGHUP: // a closing terminal can send SIGHUP twice
+			case sig != syscall.SIGHUP: // a second SIGHUP forces no exit, because a closing terminal can send two
 				logger.Error("received a second signal; exiting immediately", "signal", sig.String())
 				return 128 + int(sig.(syscall.Signal))
 			}
@@ -134,7 +134,8 @@ func (p *Process) ConfigureLog(options hclog.LoggerOptions) {
 	p.logger = logger
 }
 
-// goroutineStacks groups identical stacks, which keeps the text small with thousands of connections.
+// goroutineStacks returns the stacks of all goroutines. It groups identical stacks, which keeps the text small with
+// thousands of connections.
 func goroutineStacks() string {
 	var text strings.Builder
 	pprof.Lookup("goroutine").WriteTo(&text, 1)

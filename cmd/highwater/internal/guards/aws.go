@@ -111,7 +111,7 @@ type sdkProvider struct {
 	source aws.CredentialsProvider
 }
 
-// IsExpired leaves caching and renewal to the SDK.
+// IsExpired always returns true, so that minio asks the SDK each time. The SDK caches and renews the credentials.
 func (sdkProvider) IsExpired() bool { return true }
 
 func (p sdkProvider) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {

@@ -16,8 +16,8 @@ type kind struct {
 
 	unsupported error // why this platform lacks the kind; the other fields are then empty
 
-	// zero is an empty guard of the type that open returns, so that a command that the type lacks is refused without
-	// connecting.
+	// zero is an empty guard of the type that open returns. Its methods show, without connecting, which commands the
+	// kind supports.
 	zero guard
 	open func(ctx context.Context, target string) (guard, error)
 	// check validates a target without connecting.
@@ -78,8 +78,8 @@ type (
 	pruner interface {
 		prune(ctx context.Context, p fence.Prune) (fence.Pruned, error)
 	}
-	// markReader returns a mark and its location. For a guard without this interface, the kind's probe reads the
-	// mark.
+	// markReader returns a resource's mark, and where the mark is stored. For a guard without this interface, the
+	// kind's probe reads the mark.
 	markReader interface {
 		mark(ctx context.Context, resource string) (fence.Mark, string, error)
 	}

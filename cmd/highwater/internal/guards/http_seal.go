@@ -22,12 +22,13 @@ func (g httpGuard) seal(ctx context.Context) error {
 	return fencehttp.Seal(ctx, &http.Client{Transport: sealTransport{g.remote.HTTP.Transport}}, g.remote.URL)
 }
 
-// sealTransport sends the seals of a caller that retries them.
+// sealTransport sends seals to a proxy, for a caller that retries them. It returns [Disconnected] for a connection failure
+// that the proxy's restart can cause.
 type sealTransport struct{ base http.RoundTripper }
 
 func (t sealTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
-	r.Header.Set("Prefer", "wait=10") // to learn that the proxy is draining, however long its drain timeout is
+	r.Header.Set("Prefer", "wait=10") // a draining proxy then responds within 10 s, however long its drain timeout is
 	resp, err := t.base.RoundTrip(r)
 	if err != nil && isDisconnect(err) {
 		err = Disconnected{err}

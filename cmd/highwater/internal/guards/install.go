@@ -99,7 +99,7 @@ func valueOf[T any](flag *T) (value T) {
 	return *flag
 }
 
-// keep returns the options that the command does not mention.
+// keep returns the stored options that an install leaves unchanged, because their flags were not given.
 func (o *InstallOptions) keep() (keep fence.Keep) {
 	var given fence.Keep
 	for _, flag := range o.flags() {

@@ -17,7 +17,8 @@ import (
 func normalizeRootCert(target string) (normalized string, cleanup func(), err error) {
 	query, hasQuery := postgresQuery(target)
 	path := rootCertPath(query)
-	// The driver reports unreadable files. A pipe can be read only once.
+	// Leave an unreadable file to the driver, which reports it. Leave a pipe to the driver too, because it can be read
+	// only once.
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() || path == "system" {
 		return target, func() {}, nil
 	}

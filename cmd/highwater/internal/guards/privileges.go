@@ -11,7 +11,8 @@ import (
 // privileges lists what roles may do with a guard. Each element is the warning to show if that privilege is lost.
 type privileges []fence.Finding
 
-// privilegeReader is a guard that has writers and maintainers. A guard that cannot be read has no privileges.
+// privilegeReader is a guard that grants privileges to roles, as writers or maintainers. If the guard cannot be read,
+// the list of privileges is empty.
 type privilegeReader interface {
 	privileges(ctx context.Context) privileges
 }

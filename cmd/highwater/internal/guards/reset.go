@@ -15,8 +15,8 @@ import (
 // LastToken asks a cluster for the last token that it has issued.
 type LastToken func(context.Context) (lease.Token, error)
 
-// Unissued lists the marks that a cluster has never issued. The last token + 1 is not among them: it is what
-// raise --from-authority sets, and it locks nobody out.
+// Unissued lists the marks that a cluster has never issued. A mark that equals the last token + 1 is not among them: it
+// is what raise --from-authority sets, and it locks nobody out.
 type Unissued struct {
 	LastToken lease.Token `json:"last_token"`
 	// Highest is the highest of the marks, or 0 if there are none.
@@ -25,8 +25,8 @@ type Unissued struct {
 	Marks []fence.NamedMark `json:"marks"`
 }
 
-// unissued asks the cluster again after listing the marks. Otherwise a token issued in between would look wrong,
-// and lowering its mark would let a late write through.
+// unissued returns the marks that the cluster has never issued. It asks for the last token again after listing the
+// marks. Otherwise a token issued in between would look wrong, and lowering its mark would let a late write through.
 func (t Target) unissued(ctx context.Context, lastToken LastToken) (u Unissued, err error) {
 	if u.LastToken, err = lastToken(ctx); err != nil {
 		return u, err
@@ -78,7 +78,7 @@ func (t Target) Unissued(ctx context.Context, resource string, lastToken LastTok
 	return &u, nil
 }
 
-// shownUnissued limits the marks in a warning.
+// shownUnissued is the most marks that the warning about unissued marks lists.
 const shownUnissued = 10
 
 // Print writes a warning, unless u is nil.

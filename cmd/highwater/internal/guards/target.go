@@ -23,7 +23,7 @@ import (
 const Forms = "postgres://…, mysql://…, sqlite:FILE, redis://…, s3://BUCKET/PREFIX, file:DIR, " +
 	"or the http(s)://… URL of a running proxy"
 
-// connectTimeout applies unless the target sets its own.
+// connectTimeout bounds connecting to a store, unless the target's URL sets a timeout.
 const connectTimeout = 10 * time.Second
 
 // Target is a guarded store, as named on the command line.
@@ -100,7 +100,8 @@ func password(u *url.URL, variable string) string {
 
 var suggestion = regexp.MustCompile(`highwater fence [a-z]+ TARGET\b`)
 
-// Complete puts the target into the commands that a text suggests, unless the target may hold a secret.
+// Complete replaces the placeholder TARGET with the target, in the commands that a text suggests, unless the target may
+// hold a secret.
 func (t Target) Complete(text string) string {
 	if t.text == "" || t.String() != t.text {
 		return text

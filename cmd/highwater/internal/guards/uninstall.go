@@ -21,7 +21,7 @@ func (t Target) PlanUninstall(o UninstallOptions) (string, error) {
 	switch {
 	case t.kind.planRemoval == nil:
 		return "", t.unsupported("uninstall --print")
-	case o.DropMarks: // a migration runs in every environment, and may be reversed by mistake
+	case o.DropMarks: // a script must not drop marks: a migration may be reversed by mistake, in any environment
 		return "", lease.BadRequest("drop-marks", "cannot be combined with --print")
 	}
 	return t.kind.planRemoval(fence.UninstallScript{Table: o.Table, Cooperative: o.Cooperative, NoTransaction: o.NoTransaction})

@@ -29,7 +29,8 @@ func SendFile(file, stdin io.Reader, stdout, stderr io.Writer) error {
 	return err
 }
 
-// ReadFile returns a file of a pod. The caller must verify it, because the image of v0.18.0 exits without waiting.
+// ReadFile returns a file of a pod. The caller must verify the content: the sender in the image of v0.18.0 exits without
+// waiting for the receiver, so the end may be lost.
 func (c Client) ReadFile(ctx context.Context, pod string, limit time.Duration, path string) (_ []byte, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, errNoResponse)
 	defer cancel()
@@ -69,7 +70,7 @@ func (s downloadStream) Write(p []byte) (int, error) {
 	defer s.mu.Unlock()
 	s.buffer.Write(p)
 	if s.isComplete() {
-		_ = s.stdin.Close() // a further warning from kubectl closes stdin again
+		_ = s.stdin.Close() // ignore the error: a further warning from kubectl closes stdin a second time
 	}
 	return len(p), nil
 }

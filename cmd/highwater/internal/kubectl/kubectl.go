@@ -90,12 +90,13 @@ func (c Client) run(ctx context.Context, limit time.Duration, input []byte, args
 	return stdout.Bytes(), nil
 }
 
-// explain classifies a failure by kubectl's words, because it exits with 1 for every error of its own.
+// explain returns the error for a failed kubectl command. It classifies the failure by the text on stderr, because kubectl
+// exits with 1 for every error of its own.
 func explain(verb string, err error, stderr string) error {
 	said, _, ran := strings.Cut(stderr, "command terminated with exit code")
 	f := failure{text: "kubectl " + verb + ": " + cmp.Or(oneLine(stderr), err.Error())}
 	switch exit, exited := errors.AsType[*exec.ExitError](err); {
-	case ran && exited && exit.ExitCode() < 128: // a command that was killed has not judged anything
+	case ran && exited && exit.ExitCode() < 128: // a command that a signal has killed has an unknown outcome
 		return &ExitError{exit.ExitCode(), said}
 	case strings.Contains(stderr, "(Conflict)"):
 		f.kind = ErrConflict

@@ -43,7 +43,7 @@ func (c Client) Relay(ctx context.Context, pod string) (*http.ClientConn, error)
 	}
 	exited := make(chan error, 1)
 	go func() {
-		if _, err := io.Copy(stdin, theirs); err == nil { // otherwise kubectl is exiting, and may have more to say
+		if _, err := io.Copy(stdin, theirs); err == nil { // after an error, kubectl is exiting; let it finish its message
 			kill()
 		}
 	}()

@@ -21,8 +21,9 @@ type StatefulSet struct {
 	Replicas             int
 	// DeletesClaims means that a scale-down deletes the claims of the pods that it removes.
 	DeletesClaims bool
-	// ReadsReplaced means that the pods get HIGHWATER_REPLACES from [Client.SetReplaced]. Otherwise the template may have
-	// the value OwnReplaced, or, with HidesReplaced, take it from another object.
+	// ReadsReplaced means that the pods get HIGHWATER_REPLACES from [Client.SetReplaced]. Otherwise, OwnReplaced has any
+	// value that the pod template sets itself, and HidesReplaced means that the template takes the value from another
+	// object.
 	ReadsReplaced, HidesReplaced bool
 	OwnReplaced                  []string
 
@@ -127,7 +128,8 @@ func (c Client) Update(ctx context.Context, from StatefulSet, change Change) (St
 	return c.read(raw)
 }
 
-// Disown keeps a server-side apply, which Helm 4 uses, from refusing to change a field that Update has set.
+// Disown removes this command from the StatefulSet's field managers. Otherwise a server-side apply, which Helm 4 uses,
+// would refuse to change a field that Update has set.
 func (c Client) Disown(ctx context.Context) error {
 	var raw rawStatefulSet
 	err := c.call(ctx, &raw, nil, "get", "statefulset", c.Name, "--show-managed-fields")
@@ -156,7 +158,7 @@ func (c Client) Replaced(ctx context.Context) ([]string, error) {
 // SetReplaced writes the ConfigMap NAME-replaces. No release contains it and nothing owns it, so it outlasts upgrades and
 // rollbacks.
 func (c Client) SetReplaced(ctx context.Context, set StatefulSet, ids []string) error {
-	// Argo CD can take an object with the release's labels for an object that has left the chart.
+	// These annotations keep Argo CD from deleting the ConfigMap, which has the release's labels but is not in the chart.
 	keep := object{"argocd.argoproj.io/sync-options": "Prune=false", "argocd.argoproj.io/compare-options": "IgnoreExtraneous"}
 	return c.call(ctx, new(struct{}), object{
 		"apiVersion": "v1", "kind": "ConfigMap", "data": object{replacesSetting: strings.Join(ids, ",")},

@@ -19,7 +19,8 @@ import (
 
 var errPodDoesNotRun = errors.New("its pod does not run")
 
-// podAPI takes the names of pods for URLs. It reaches each pod through a relay, which the last survey has opened.
+// podAPI is a [nodeapi.API] that takes the names of pods in place of URLs. It reaches each pod through a relay over
+// kubectl exec, which the last call of Ask has opened.
 type podAPI struct {
 	nodeapi.HTTP
 	kubectl kubectl.Client
@@ -29,7 +30,7 @@ type podAPI struct {
 func newPodAPI(c kubectl.Client) *podAPI {
 	a := &podAPI{kubectl: c}
 	a.Config = func(pods []string) client.Config {
-		config := client.Config{APIKey: "relayed", HTTP: &http.Client{Transport: a}} // so that no key of this machine is read
+		config := client.Config{APIKey: "relayed", HTTP: &http.Client{Transport: a}} // a dummy key, so that no local API key is read
 		for _, pod := range pods {
 			config.Endpoints = append(config.Endpoints, "http://localhost/"+pod) // a name that is never looked up
 		}
@@ -57,7 +58,8 @@ func (a *podAPI) RoundTrip(request *http.Request) (*http.Response, error) {
 	return relay.RoundTrip(request)
 }
 
-// Ask first opens the missing relays, which takes longer than a survey waits.
+// Ask returns each pod's view of the cluster. It first opens any missing relays, because opening one takes longer than
+// the requests' timeout.
 func (a *podAPI) Ask(ctx context.Context, access setup.Access, pods []string) ([]survey.View, error) {
 	list := sync.OnceValues(func() (kubectl.Objects, error) { return a.kubectl.List(ctx) })
 	failures := make([]error, len(pods))
@@ -79,7 +81,7 @@ func (a *podAPI) Ask(ctx context.Context, access setup.Access, pods []string) ([
 	defer c.Close()
 	views := nodes.AskAll(ctx)
 	for i := range views {
-		// The relay may lead to a machine that has died, while the pod has been replaced.
+		// Close a relay that has failed, because it may lead to a dead machine while the pod has been replaced.
 		if relay := a.relay(pods[i]); relay != nil && views[i].Err != nil {
 			relay.Close()
 			a.relays.Delete(pods[i])

@@ -42,8 +42,8 @@ type VolumeReport struct {
 
 type podReport struct {
 	VolumeReport
-	running   bool   // the report comes from the node's own pod, not from a worker
-	cluster   string // the node's cluster ID in the survey just before the report
+	running   bool   // the report comes from the node's own pod, not from a worker pod
+	cluster   string // the cluster ID that the node's API gave just before the report
 	clockSkew time.Duration
 }
 
@@ -118,7 +118,7 @@ func (k *Recovery) readSource(ctx context.Context) (err error) {
 	return nil
 }
 
-// observeSettled is the first survey. A leader counts only if it lasts.
+// observeSettled is Observe for the start of a run. If the cluster has a leader, it waits to see whether the leader lasts.
 func (k *Recovery) observeSettled(ctx context.Context) error {
 	if err := k.Observe(ctx); err != nil || k.facts.WorkingNode() == "" {
 		return err
@@ -126,11 +126,12 @@ func (k *Recovery) observeSettled(ctx context.Context) error {
 	return lostquorum.AwaitLossOfLeader(ctx, k, k.cluster)
 }
 
-// Observe fails if a pod runs and does not respond, because its memory may be the only copy of the data. It first
-// waits, because Kubernetes takes seconds to report that a container has started or exited.
+// Observe updates the facts about which pods run. It fails if a pod runs and does not respond, because the pod's memory
+// may be the only copy of the data. It waits before failing, because Kubernetes takes seconds to report that a container
+// has started or exited.
 func (k *Recovery) Observe(ctx context.Context) error {
 	f, c := &k.facts, k.cluster
-	exited := map[string]bool{} // the containers seen to have exited, which have no data only in memory if they restart
+	exited := map[string]bool{} // the pods whose container has exited, and so has no data that is only in memory
 	for end, told := time.Now().Add(min(podSettleTime, f.Wait)), false; ; told = true {
 		if err := cmp.Or(k.list(ctx), c.Survey(ctx)); err != nil {
 			return err
@@ -184,7 +185,8 @@ func (k *Recovery) silenceError(pod string, err error) error {
 	return fmt.Errorf("%s runs, and may have the only copy of the data in its memory, but cannot be asked: %w. %s", pod, err, remedy)
 }
 
-// InspectData reads every node's pod or volume. It ends with a survey that agrees with the reports about which nodes run.
+// InspectData reads the state of every node's data, through its pod or its volume. It repeats that for a node that has
+// started or exited meanwhile.
 func (k *Recovery) InspectData(ctx context.Context) error {
 	f := &k.facts
 	k.reports = map[string]podReport{}
@@ -219,7 +221,7 @@ func (k *Recovery) InspectData(ctx context.Context) error {
 	for _, n := range f.Nodes {
 		report := k.reports[n.ID]
 		n.HasData, n.Skew, n.DataDir = report.HasData, report.clockSkew, report.DataDir
-		n.Level = cmp.Or(level, fsm.NewestLevel) // without any volume, the restore itself is the first check
+		n.Level = cmp.Or(level, fsm.NewestLevel) // if no volume was read, assume the newest feature level; the restore will check it
 		n.Data = lostquorum.Data{Report: report.Data, Problem: report.Problem}
 		if f.Cluster.Views[n.ID].ClusterID != "" {
 			n.Data = lostquorum.DataOfRunning(f.Cluster, n.ID, n.HasData)

@@ -1,5 +1,6 @@
-// Package kubernetes recovers the nodes of a StatefulSet, for highwater recover-kubernetes. It is a site of package
-// lostquorum, which has the rules. Its tests are in package apply, whose simulation has the model of a cluster.
+// Package kubernetes recovers the nodes of a StatefulSet, for highwater recover-kubernetes. It implements
+// [lostquorum.Site], and package lostquorum has the rules. Its tests are in package apply, whose simulation has the
+// model of a cluster.
 package kubernetes
 
 import (
@@ -22,7 +23,7 @@ const manual = "docs/operate/kubernetes-recovery.md"
 // cleanupTimeout bounds what a run still does after it has failed or was interrupted.
 const cleanupTimeout = 15 * time.Second
 
-// Namespace is Kubernetes, as [kubectl.Client] documents it.
+// Namespace is the operations on Kubernetes that a recovery needs. [kubectl.Client] implements and documents them.
 type Namespace interface {
 	StatefulSet(context.Context) (kubectl.StatefulSet, error)
 	Update(context.Context, kubectl.StatefulSet, kubectl.Change) (kubectl.StatefulSet, error)
@@ -43,7 +44,8 @@ type Request struct {
 	Name, Namespace string
 	Recovery        *lostquorum.Request
 	Wait            time.Duration // the time limit of each step
-	// RescueDir gets the state of the pods that have it only in memory. With Terminal, it has a default.
+	// RescueDir is the directory for backups of pods whose state exists only in memory. It has a default only if
+	// Terminal is set.
 	RescueDir string
 	Terminal  bool
 }
@@ -61,7 +63,7 @@ type Recovery struct {
 	runID    string // a random ID of this run
 	api      Namespace
 	cluster  *nodeapi.Cluster
-	close    func() // releases the nodes' API
+	close    func() // closes the connections to the nodes' API
 	progress func(string)
 	facts    lostquorum.Facts
 	plan     *lostquorum.Plan
@@ -71,9 +73,9 @@ type Recovery struct {
 	record   record
 	found    kubectl.Objects      // the result of the last listing
 	reports  map[string]podReport // by node ID
-	workers  []kubectl.Worker     // this run's workers, the oldest first
-	created  int                  // how many workers this run has created
-	// mountedOn has, by claim, the machine on which a worker of this run has last mounted it.
+	workers  []kubectl.Worker     // the pods that this run has created to mount volumes, the oldest first
+	created  int                  // how many worker pods this run has created
+	// mountedOn has, by claim, the machine on which a worker pod of this run has last mounted the claim.
 	mountedOn map[string]string
 }
 
@@ -166,7 +168,8 @@ func (k *Recovery) Execute(ctx context.Context) (frozen []string, _ error) {
 	return run.Frozen, k.withState(ctx, err)
 }
 
-// withState tells the user of a failed run if the pods are stopped.
+// withState returns err unchanged. If the failed run has left the pods stopped, it also tells the user how to start
+// them.
 func (k *Recovery) withState(ctx context.Context, err error) error {
 	if err == nil || k.replicas == 0 {
 		return err
@@ -184,8 +187,8 @@ func (k *Recovery) withState(ctx context.Context, err error) error {
 	return err
 }
 
-// Close deletes this run's workers. It waits a moment until they are gone, so that a quota has room for the next run's
-// workers.
+// Close deletes this run's worker pods. It waits a moment until they are gone, so that a quota has room for the next
+// run's workers.
 func (k *Recovery) Close() {
 	k.close()
 	names := workerNames(k.workers)

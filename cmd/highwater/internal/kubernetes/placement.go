@@ -9,15 +9,16 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/lostquorum"
 )
 
-// A local volume ties its pod to one machine. The command may read neither volumes nor Nodes, so it can only advise, from
-// where its workers have run.
+// A local volume ties its pod to one machine. The command has no permission to read volumes or Nodes, so it can only give
+// advice, based on the machines on which its worker pods have run.
 
 // isUnscheduled reports whether a node has a volume, and a pod for which the scheduler has found no machine.
 func (k *Recovery) isUnscheduled(n *lostquorum.Node) bool {
 	return k.hasPod(n) && k.found.Pods[n.ID].Machine == "" && k.found.Claims[kubectl.ClaimOf(n.ID)].Volume != ""
 }
 
-// adviceOnLostVolume names the other volumes that may be lost too, each of which would cost another run and its wait.
+// adviceOnLostVolume returns the advice for a volume that cannot be mounted. It also names the other volumes that may be
+// lost, so that the user need not find each through another slow run.
 func (k *Recovery) adviceOnLostVolume(lost string) string {
 	advice := "If that volume is lost for good, delete its claim and its pod"
 	var others []string
@@ -33,7 +34,7 @@ func (k *Recovery) adviceOnLostVolume(lost string) string {
 }
 
 // explainWait replaces the error of a wait for the pods, if two volumes are on one machine. That can happen if a worker
-// binds a claim while the pods are stopped. It never advises deleting a claim that has the new cluster's data.
+// pod binds a claim while the pods are stopped. It never advises deleting a claim that has the new cluster's data.
 func (k *Recovery) explainWait(ctx context.Context, err error) error {
 	f := &k.facts
 	if k.list(ctx) != nil {

@@ -31,13 +31,14 @@ func (k *Recovery) findRescued() {
 	f.ListRescued(k.cluster.API)
 }
 
-// hasRescued reports whether an interrupted run has saved memory, and may then have stopped the pods.
+// hasRescued reports whether an interrupted run has backed up state that existed only in the pods' memory. That run may
+// then have stopped the pods.
 func (k *Recovery) hasRescued() bool {
 	return k.record.RescueDir != "" && k.record.Lineage.Recovery.IsRepeatable()
 }
 
-// adoptEarlyStart covers a sync that has started the pods after a run has recovered a volume, but before it has noted
-// that. The new cluster is then paused, and the run continues with it.
+// adoptEarlyStart detects a new cluster that was started early: a tool such as Argo CD has started the pods after a run
+// recovered a volume, but before that run recorded it. The new cluster is then paused, and this run continues with it.
 func (k *Recovery) adoptEarlyStart() {
 	f := &k.facts
 	for _, n := range f.Where(f.IsRewritten) {

@@ -19,15 +19,17 @@ import (
 const (
 	// recordAnnotation holds the record of the latest recovery, as JSON.
 	recordAnnotation = "highwater/recovery"
-	// scriptStarts holds the starts of sequences that the recovery script of v0.17.0 has stored, as JSON in base64.
+	// scriptStarts is the annotation that holds the sequences' start values that the recovery script of v0.17.0 has
+	// stored, as JSON in base64.
 	scriptStarts = "highwater/starts"
 )
 
-// record is on the StatefulSet, so that one update changes it together with the number of replicas.
+// record describes the latest recovery. It is an annotation of the StatefulSet, so that one update changes both the record
+// and the number of replicas.
 type record struct {
 	Version int `json:"version"`
-	// Run is the ID of the run that began last. A lock could outlive its run, so the latest run takes over, and the others
-	// fail.
+	// Run is the ID of the run that began last. It takes the place of a lock, which could outlive its run: the latest run
+	// takes over, and earlier runs fail.
 	Run string `json:"run"`
 	// Replicas is the number of replicas from before a run stopped the pods, or 0 if they are not stopped.
 	Replicas int `json:"replicas,omitzero"`
@@ -82,7 +84,7 @@ func (k *Recovery) readStatefulSet(ctx context.Context) (err error) {
 	return err
 }
 
-// TakeOver records this run as the latest. It then deletes the workers of other runs, which ends their commands.
+// TakeOver records this run as the latest. It then deletes the worker pods of other runs, which ends their commands.
 func (k *Recovery) TakeOver(ctx context.Context) error {
 	k.record.Run = k.runID
 	if err := k.StoreLineage(ctx); err != nil {
@@ -94,7 +96,7 @@ func (k *Recovery) TakeOver(ctx context.Context) error {
 	return k.deletePods(ctx, k.otherWorkers())
 }
 
-// CheckLocks fails if someone else has changed the spec or the record.
+// CheckLocks fails if someone else has changed the StatefulSet's spec or the recovery's record.
 func (k *Recovery) CheckLocks(ctx context.Context) error {
 	now, err := k.api.StatefulSet(ctx)
 	if err != nil {
@@ -108,7 +110,7 @@ func (k *Recovery) CheckLocks(ctx context.Context) error {
 	return nil
 }
 
-// StoreLineage writes the annotation.
+// StoreLineage writes the recovery's record, which includes the lineage, to the StatefulSet's annotation.
 func (k *Recovery) StoreLineage(ctx context.Context) error {
 	if b := k.facts.SourceBackup(); k.record.Lineage.Recovery.Backup == "" {
 		k.record.BackupCluster = ""
@@ -128,7 +130,7 @@ func (k *Recovery) update(ctx context.Context, change kubectl.Change) error {
 		k.record.RescueDir = ""
 	}
 	change.Annotations = map[string]string{recordAnnotation: string(versioned.Encode(k.record))}
-	const attempts = 10 // a change of the status is a conflict too
+	const attempts = 10 // retry, because an update of the StatefulSet's status also causes a conflict
 	for attempt := 1; ; attempt++ {
 		if err := k.CheckLocks(ctx); err != nil {
 			return err
@@ -143,7 +145,7 @@ func (k *Recovery) update(ctx context.Context, change kubectl.Change) error {
 	}
 }
 
-// replacedClusters returns the IDs that the new cluster's nodes must have in their settings.
+// replacedClusters returns the old clusters' IDs, which the new cluster's nodes must have in HIGHWATER_REPLACES.
 func (k *Recovery) replacedClusters() []string {
 	h := k.record.Lineage
 	ids := slices.Concat(h.Clusters, k.facts.NamedClusters, []string{k.record.BackupCluster})

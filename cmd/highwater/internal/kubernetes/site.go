@@ -20,8 +20,8 @@ import (
 // Facts implements [lostquorum.Site].
 func (k *Recovery) Facts() *lostquorum.Facts { return &k.facts }
 
-// mustRestart reports whether the pods of a new cluster, which is still paused, were started before the old data was
-// set aside, or before the old cluster was named.
+// mustRestart reports whether the pods of a new cluster, which is still paused, were started before the old data was set
+// aside, or before HIGHWATER_REPLACES listed the old cluster.
 func (k *Recovery) mustRestart() bool {
 	f := &k.facts
 	isEarly := func(n *lostquorum.Node) bool {
@@ -75,18 +75,19 @@ func (k *Recovery) checkNothingIsLost(ctx context.Context) error {
 }
 
 func (k *Recovery) scale(ctx context.Context, replicas int) error {
-	if replicas > 0 { // a volume may have to move to another machine
+	if replicas > 0 { // first delete the worker pods, which tie their volumes to a machine
 		if err := k.deleteWorkers(ctx, len(k.workers)); err != nil {
 			return err
 		}
 	}
-	// The template of an earlier release's chart or manifest lacks the setting.
+	// Add HIGHWATER_REPLACES to the pod template, if it comes from an earlier release's chart or manifest that lacks the
+	// setting.
 	isStarted := k.record.Lineage.Recovery.Phase >= lostquorum.Started
 	change := kubectl.Change{Replicas: replicas, ReadReplaced: replicas > 0 && isStarted && !k.set.ReadsReplaced}
 	if err := k.update(ctx, change); err != nil {
 		return err
 	}
-	const attempts = 5 // the controller reorders the managers when it writes the status
+	const attempts = 5 // Disown can fail because the controller reorders the field managers when it writes the status
 	for range attempts {
 		if k.api.Disown(ctx) == nil {
 			return nil
@@ -96,8 +97,8 @@ func (k *Recovery) scale(ctx context.Context, replicas int) error {
 	return nil
 }
 
-// runRecover runs highwater recover in a worker. The data directory and the log store come from the variables of the nodes'
-// template.
+// runRecover runs highwater recover in a worker pod. The data directory and the log store come from the variables of the
+// nodes' template.
 func (k *Recovery) runRecover(ctx context.Context, id string, input []byte, flags ...string) (report recovery.Report, _ error) {
 	args := []string{"recover", "--json", "--node-id=" + id, "--pause"}
 	if !slices.ContainsFunc(flags, func(flag string) bool { return strings.HasPrefix(flag, "--token-floor=") }) {
@@ -118,8 +119,8 @@ func (k *Recovery) ReadData(ctx context.Context, id string) (recovery.Report, er
 	return k.runRecover(ctx, id, nil, "--dry-run")
 }
 
-// Rewrite runs highwater recover on a node's volume. It then names the old cluster at once, so that no sync can bring the
-// old cluster back beside the new cluster.
+// Rewrite runs highwater recover on a node's volume. It then adds the old cluster to HIGHWATER_REPLACES at once, so that a
+// tool such as Argo CD cannot start the old cluster beside the new cluster.
 func (k *Recovery) Rewrite(ctx context.Context, id string, backup []byte, flags ...string) (recovery.Report, error) {
 	if reasons := k.whyNotStart(id); reasons != nil {
 		return recovery.Report{}, errors.New(reasons[0])
@@ -137,8 +138,8 @@ func (k *Recovery) Rewrite(ctx context.Context, id string, backup []byte, flags 
 	return done, err
 }
 
-// SetAside moves the nodes' files aside. It relies on the data directory's lock, which a node holds if a sync has just
-// started it.
+// SetAside moves the nodes' files aside. If a tool such as Argo CD has just started a node, the node's lock on its data
+// directory makes the move fail.
 func (k *Recovery) SetAside(ctx context.Context, ids []string) error {
 	for _, id := range ids {
 		n := k.facts.Node(id)
@@ -153,7 +154,7 @@ func (k *Recovery) SetAside(ctx context.Context, ids []string) error {
 			k.progress(fmt.Sprintf("moved the data of %s to %s", n.ID, bytes.TrimSpace(output)))
 		}
 		n.HasData, n.Data = false, lostquorum.Data{}
-		if k.hasPod(n) && k.set.Replicas > 0 { // the pod's next restart can be minutes away
+		if k.hasPod(n) && k.set.Replicas > 0 { // delete the pod, because its next automatic restart can be minutes away
 			if err := k.api.DeletePods(ctx, n.ID); err != nil {
 				return err
 			}
@@ -190,10 +191,11 @@ func (k *Recovery) StartNewCluster(ctx context.Context) error {
 	return err
 }
 
-// PrepareResume has nothing to change, because only the data has the pause.
+// PrepareResume only checks that no other run has taken over. No setting needs to change, because the pause is stored in
+// the nodes' data.
 func (k *Recovery) PrepareResume(ctx context.Context) error { return k.CheckLocks(ctx) }
 
-// StartOthers only waits, because the StatefulSet starts all pods together.
+// StartOthers only waits for the remaining nodes, because the StatefulSet starts all pods together.
 func (k *Recovery) StartOthers(ctx context.Context) error {
 	c := k.cluster
 	if err := k.deleteWorkers(ctx, len(k.workers)); err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/nodeapi"
 )
 
-// workerTimeout bounds one command in a worker, which may have to replay or transfer a large state.
+// workerTimeout bounds one command in a worker pod, which may have to replay or transfer a large state.
 const workerTimeout = time.Hour
 
 var errWorkerDidNotStart = errors.New("a pod did not start")
@@ -28,20 +28,20 @@ func workerNames(workers []kubectl.Worker) (names []string) {
 	return names
 }
 
-// otherWorkers returns the names of the workers of other runs.
+// otherWorkers returns the names of the worker pods of other runs.
 func (k *Recovery) otherWorkers() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(k.found.Pods)), func(name string) bool {
 		return !k.found.Pods[name].Worker || slices.Contains(workerNames(k.workers), name)
 	})
 }
 
-// inWorker runs highwater in a pod that has only this claim.
+// inWorker runs highwater in a worker pod, which mounts only the given claim, and returns the output.
 func (k *Recovery) inWorker(ctx context.Context, claim string, input []byte, args ...string) ([]byte, error) {
 	pod, err := k.worker(ctx, claim)
 	if err != nil {
 		return nil, err
 	}
-	// A run that takes over from now on finds this worker, and deletes it.
+	// Check for another run only now that the pod exists. A run that takes over later finds the pod, and deletes it.
 	if err := k.CheckLocks(ctx); err != nil {
 		return nil, err
 	}
@@ -78,11 +78,11 @@ func (k *Recovery) worker(ctx context.Context, claim string) (string, error) {
 	_, isNodes := k.ordinalOf(claim)
 	w := kubectl.Worker{Name: fmt.Sprintf("%s-recover-%s%d", k.request.Name, k.runID[:6], k.created), Claim: claim, Backups: !isNodes}
 	for _, pod := range k.found.Pods {
-		if slices.Contains(pod.Claims, claim) && !pod.Ended { // no other machine can attach the volume
+		if slices.Contains(pod.Claims, claim) && !pod.Ended { // use the machine that has the volume attached
 			w.Machine = cmp.Or(pod.Machine, w.Machine)
 		}
 	}
-	k.workers = append(k.workers, w) // first, because a request that fails can have had its effect
+	k.workers = append(k.workers, w) // note the pod first, because a request that fails may still have created it
 	if err := k.api.CreateWorker(ctx, k.set, w); err != nil {
 		if others := k.otherWorkers(); others != nil {
 			err = fmt.Errorf("%w. If no other run is in progress, delete the pods that one has left: %s", err, strings.Join(others, ", "))
@@ -121,7 +121,7 @@ func (k *Recovery) hasPod(n *lostquorum.Node) bool {
 	return exists
 }
 
-// deleteWorkers deletes this run's count oldest workers.
+// deleteWorkers deletes the oldest count of this run's worker pods.
 func (k *Recovery) deleteWorkers(ctx context.Context, count int) error {
 	err := k.deletePods(ctx, workerNames(k.workers[:count]))
 	if err == nil {
@@ -146,7 +146,8 @@ func (k *Recovery) awaitDeletion(ctx context.Context, pods []string) error {
 		_, exists := k.found.Pods[name]
 		return exists || k.found.Claims[kubectl.ClaimOf(name)].Deleted
 	}
-	// Pods that a sync has started again would never go.
+	// Stop waiting if someone else has changed the StatefulSet, because pods that were started again would never
+	// disappear.
 	var changed error
 	gone, err := k.awaitObjects(ctx, func() bool {
 		if !slices.ContainsFunc(pods, remains) {

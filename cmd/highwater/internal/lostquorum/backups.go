@@ -18,8 +18,8 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 )
 
-// rescuedTerm matches the name of a backup that a recovery has saved, if its term is known. The file does not record the
-// term.
+// rescuedTerm matches the name of a backup that a recovery has saved, if the name includes the node's Raft term. The
+// backup's content does not record the term.
 var rescuedTerm = regexp.MustCompile(`\.term(\d+)\.backup$`)
 
 // Backup is a file that has been verified.
@@ -50,13 +50,13 @@ func VerifyBackup(api nodeapi.API, path string, content []byte) (*Backup, error)
 	return &Backup{Backup: b, path: path, content: content}, nil
 }
 
-// Checksum is the value of Record.Backup.
+// Checksum returns the backup's SHA-256, as Record.Backup stores it.
 func (b *Backup) Checksum() string { return fmt.Sprintf("%x", sha256.Sum256(b.content)) }
 
 // ListRescued finds the intact backups that an interrupted run has saved.
 func (f *Facts) ListRescued(api nodeapi.API) {
 	record, dir := f.Lineage.Recovery, f.RescueDir
-	entries, _ := os.ReadDir(dir) // without the backups, the run asks for another source
+	entries, _ := os.ReadDir(dir) // after an error, no backup is found, and the run asks the user for another source
 	for _, entry := range entries {
 		if !record.IsRepeatable() || !strings.HasPrefix(entry.Name(), record.ID) {
 			continue
@@ -122,7 +122,7 @@ func (b *Backup) save() error {
 	return setup.WriteFile(b.path, b.content)
 }
 
-// SourceBackup returns the backup to restore, or nil if that has yet to be taken.
+// SourceBackup returns the backup to restore, or nil if the run has yet to take that backup from a running node.
 func (f *Facts) SourceBackup() *Backup {
 	if f.Backup != nil || f.Rescued == nil {
 		return f.Backup

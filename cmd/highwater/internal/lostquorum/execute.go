@@ -22,7 +22,7 @@ type Run struct {
 
 	// Continuation says where tokens and sequences continue, once the run has got that far.
 	Continuation *recovery.Plan
-	// Frozen are the sequences that the run has left without a start.
+	// Frozen are the sequences that the run has left frozen, because it had no start value for them.
 	Frozen []string
 }
 
@@ -45,7 +45,7 @@ func (r *Run) Execute(ctx context.Context) error {
 	return nil
 }
 
-// checkStillDown fails if a cluster has come to work since the plan was made.
+// checkStillDown fails if a cluster has begun to serve again since the plan was made.
 func (r *Run) checkStillDown(ctx context.Context) error {
 	if err := cmp.Or(r.Site.Observe(ctx), r.Site.CheckLocks(ctx)); err != nil {
 		return err
@@ -99,7 +99,8 @@ func (r *Run) makeNewCluster(ctx context.Context) error {
 	err := Save(ctx, r.Site, func(record *Record) { *record = made })
 	if err == nil && made.Survivor != "" {
 		err = r.recoverSurvivor(ctx, &made)
-		if err != nil && made.Source == FromSurvivor && r.isUnchanged(ctx, survivor) { // so the recovery can still be abandoned
+		if err != nil && made.Source == FromSurvivor && r.isUnchanged(ctx, survivor) {
+			// Roll the record back, so that the user can still abandon the recovery.
 			err = errors.Join(err, Save(ctx, r.Site, func(record *Record) { *record = before }))
 		}
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// finishRecovery is highwater finish-recovery. It does that only once, because the sequences may issue values as soon
-// as the record says so.
+// finishRecovery does the work of highwater finish-recovery: it raises the floor, and starts the sequences. It does not
+// repeat that work once the record has the phase Confirmed, because the sequences may then have issued values.
 func (r *Run) finishRecovery(ctx context.Context) error {
 	f := r.Site.Facts()
 	missing := f.missingFlags()
@@ -74,8 +74,8 @@ func StaysPaused(err error) error {
 	return fmt.Errorf("the new cluster stays paused: %s", strings.TrimSuffix(errtext.Explain(err)+"; "+hint.Of(err), "; "))
 }
 
-// resume resumes the new cluster. It first listens for applications that start a sequence, because after Site.PrepareResume
-// a restart can resume a node.
+// resume resumes the new cluster. It first waits to see whether applications try to start a sequence. That wait must
+// precede Site.PrepareResume, after which a restart can resume a node.
 func (r *Run) resume(ctx context.Context) error {
 	c := r.Cluster
 	if !c.Grants() {

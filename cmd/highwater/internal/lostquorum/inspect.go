@@ -17,7 +17,8 @@ import (
 // SettleTime is enough for a cluster to notice a lost node, and to elect another leader.
 const SettleTime = 8 * time.Second
 
-// AwaitLossOfLeader gives nodes that have only just lost their quorum the time to notice. It then renews the facts.
+// AwaitLossOfLeader gives nodes that have only just lost their quorum the time to notice that they have no leader. It then
+// updates the site's facts.
 func AwaitLossOfLeader(ctx context.Context, site Site, c *nodeapi.Cluster) error {
 	f := *site.Facts()
 	works := func() bool {
@@ -27,7 +28,7 @@ func AwaitLossOfLeader(ctx context.Context, site Site, c *nodeapi.Cluster) error
 	if limit := min(SettleTime, f.Wait); works() {
 		gone, err := c.Await(ctx, limit, func() bool { return !works() })
 		if gone {
-			_, err = c.Await(ctx, limit, works) // the loss of the leader may have been only an election
+			_, err = c.Await(ctx, limit, works) // wait for a new leader, because the cluster may only have been holding an election
 		}
 		if err != nil {
 			return err
@@ -40,13 +41,13 @@ func AwaitLossOfLeader(ctx context.Context, site Site, c *nodeapi.Cluster) error
 func (f *Facts) AwaitNewCluster(ctx context.Context, c *nodeapi.Cluster) error {
 	serves, err := c.Await(ctx, f.Wait, func() bool { return c.Serves(c.Current.Leader) && f.Lineage.Made(c.Current.ClusterID) && !c.IsSplit() })
 	if !serves {
-		first := cmp.Or(f.Lineage.Recovery.Survivor, f.Nodes[0].ID) // without a survivor, no node is lost
+		first := cmp.Or(f.Lineage.Recovery.Survivor, f.Nodes[0].ID) // without a survivor, every node is reachable, so any will do
 		return cmp.Or(err, errors.New("the new cluster does not serve: "+c.WhyNotServing(first)))
 	}
 	return nil
 }
 
-// DataOfRunning returns what a node has told the last survey, in which it must have belonged to a cluster.
+// DataOfRunning describes a running node's state, from its view in c. The node must belong to a cluster.
 func DataOfRunning(c nodeapi.State, id string, hasData bool) Data {
 	view := c.Views[id]
 	return Data{
@@ -55,7 +56,7 @@ func DataOfRunning(c nodeapi.State, id string, hasData bool) Data {
 	}
 }
 
-// DataOfRewritten returns what a node has after highwater recover has reported success.
+// DataOfRewritten describes a node's state after highwater recover has reported success.
 func DataOfRewritten(done recovery.Report) Data {
 	return Data{FoundCluster: done.NewCluster, Paused: true}
 }

@@ -17,10 +17,11 @@ type Lineage struct {
 	Serial int `json:"serial"`
 	// Clusters are the IDs that the cluster has had.
 	Clusters []string `json:"clusters"`
-	// Starts has the start with which a recovery may last have resumed each sequence. Values from that start on may have
-	// been issued.
+	// Starts has, for each sequence, the start value with which a recovery may last have resumed it. The sequence may have
+	// issued that value and later values.
 	Starts map[string]lease.Token `json:"starts,omitempty"`
-	// Abandoned are the addresses that nodes have left during an unfinished recovery, which the directory has forgotten.
+	// Abandoned are the addresses that nodes have moved away from during an unfinished recovery. The cluster's directory no
+	// longer lists them.
 	Abandoned []GivenUp `json:"abandoned,omitempty"`
 	Recovery  Record    `json:"recovery,omitzero"`
 }

@@ -26,41 +26,46 @@ type Request struct {
 	Force      bool        // passes --force to highwater recover
 	TokenFloor lease.Token // 0 without --token-floor
 	Starts     []recovery.Start
-	// Marks reads the guards. trust is how to verify the nodes, for a guard that is a proxy.
+	// Marks reads each guard's highest mark. trust returns the cluster's TLS settings, which can also verify a guard that
+	// is a proxy.
 	Marks func(ctx context.Context, trust func() (*tls.Config, error)) ([]recovery.GuardMark, error)
 
-	// Show presents how the new cluster will continue.
+	// Show presents to the user where the new cluster's tokens and sequences will continue.
 	Show func(*recovery.Plan)
-	// Confirm reports whether the guards and sequences are complete, so that the cluster may resume.
+	// Confirm reports whether the user confirms that the lists of guards and sequences are complete, so that the cluster
+	// may resume.
 	Confirm func(context.Context) bool
 }
 
-// Site is where the nodes run. Its methods name nodes by their IDs, and the steps are in their order.
+// Site is where the nodes run: on machines, or in Kubernetes. Its methods take nodes by their IDs. The methods that make
+// changes are listed in the order in which a recovery calls them.
 type Site interface {
 	// Facts returns what the site has last observed, with the effects of its own steps since.
 	Facts() *Facts
-	// Observe renews the facts about what runs. InspectData also renews the facts about each node's data.
+	// Observe updates the facts about which nodes run. InspectData also updates the facts about each node's data.
 	Observe(context.Context) error
 	InspectData(context.Context) error
-	// WhyNotReady returns why the site's nodes cannot all be stopped and cleared, according to the facts.
+	// WhyNotReady returns why the site's nodes cannot all be stopped and have their data set aside, according to the
+	// facts.
 	WhyNotReady() []string
 
-	// TakeOver is the first change. CheckLocks fails if another run may have made a change since.
+	// TakeOver claims the site for this run, before any other change. CheckLocks fails if another run may have made a
+	// change since.
 	TakeOver(context.Context) error
 	CheckLocks(context.Context) error
 	StoreLineage(context.Context) error
 
-	// Stop stops at least the nodes that the plan clears.
+	// Stop stops at least the nodes in Plan.Cleared.
 	Stop(context.Context) error
 	// ReadData runs highwater recover --dry-run on a stopped node's data.
 	ReadData(_ context.Context, id string) (recovery.Report, error)
-	// Rewrite runs highwater recover on a stopped node's data, or restores the backup unless that is nil.
+	// Rewrite runs highwater recover on a stopped node's data, or, if backup is not nil, restores the backup there.
 	Rewrite(_ context.Context, id string, backup []byte, flags ...string) (recovery.Report, error)
 	SetAside(_ context.Context, ids []string) error
 	// StartNewCluster returns once the new cluster serves, paused, with the old clusters in its nodes' settings.
 	StartNewCluster(context.Context) error
 	PrepareResume(context.Context) error
-	// StartOthers saves the phase Finished, once every node serves.
+	// StartOthers starts the remaining nodes. Once every node serves, it saves the phase Finished.
 	StartOthers(context.Context) error
 }
 
@@ -75,7 +80,8 @@ type Facts struct {
 	Cluster nodeapi.State
 	Nodes   []*Node // the nodes of the new cluster
 	Leaving []*Node // the nodes being removed, which must not have a leader either
-	// Founders is nil if the site cannot pause empty nodes. Even a cluster without a backup is then written to one node.
+	// Founders is nil if the site cannot start empty nodes paused. A recovery without a backup then writes an empty
+	// cluster's data to one node.
 	Founders *Founders
 
 	GuardMarks []recovery.GuardMark
@@ -116,15 +122,15 @@ type Data struct {
 type Founders struct {
 	// CanForm means that the member lists stay as they are, and that no node is lost, or runs without a pause.
 	CanForm bool
-	// HaveTokenFloor means that their settings keep the tokens small.
+	// HaveTokenFloor means that the nodes' settings have a fixed token floor, which keeps the tokens small.
 	HaveTokenFloor bool
 }
 
 // Words are the parts of the shared messages that name a site's own remedies.
 type Words struct {
-	NeedsNone    string // for a cluster that works
-	StopOther    string // for a split brain
-	NeedsLevel   string // for a backup of a later feature level
-	NameCluster  string // for a backup of an unknown cluster
-	GiveUpMemory string // for a node that has lost its files, and gives no backup
+	NeedsNone    string // the remedy if the cluster works, and needs no recovery
+	StopOther    string // the remedy for a split brain
+	NeedsLevel   string // the remedy for a backup of a later feature level
+	NameCluster  string // the remedy for a backup of an unknown cluster
+	GiveUpMemory string // the remedy for a node that has lost its files, and gives no backup
 }

@@ -17,7 +17,8 @@ const (
 	Rewriting
 	// Started means that the new cluster may have run, so its data must not be recovered or set aside again.
 	Started
-	// Confirmed means that the new cluster continues above Record.Flags, and so may be resumed.
+	// Confirmed means that the floor and the sequences' start values in Record.Flags have been applied, so the new cluster
+	// may be resumed.
 	Confirmed
 	// Finished means that every node has served in the new cluster.
 	Finished
@@ -30,11 +31,12 @@ type Record struct {
 	Source Source
 	// Backup is the SHA-256 of the file that was restored.
 	Backup string
-	// Survivor is the node that has the new cluster's first data. It is empty if founders form the cluster.
+	// Survivor is the node that has the new cluster's first data. It is empty if empty nodes form the cluster.
 	Survivor string
-	// NewCluster is the new cluster's ID. With founders, it is empty until they have formed the cluster.
+	// NewCluster is the new cluster's ID. If empty nodes form the cluster, it is empty until they have done so.
 	NewCluster string
-	// Flags has the request's flags that were carried out, and each givenStart.
+	// Flags has the request's flags that were carried out, and the sequences' start values that were given (see
+	// givenStart).
 	Flags []string
 }
 
@@ -44,7 +46,8 @@ func (r Record) IsPending() bool { return r.Phase != None && r.Phase != Finished
 // IsRepeatable reports whether a recovery has begun, but has not started its cluster.
 func (r Record) IsRepeatable() bool { return r.Phase == Stopping || r.Phase == Rewriting }
 
-// IsHarmless reports whether the recovery has left every node's data as it was. Stopping a node loses its memory.
+// IsHarmless reports whether the recovery has left every node's data as it was. That is never so for the source FromMemory,
+// because stopping the node loses its state.
 func (r Record) IsHarmless() bool { return r.Phase < Rewriting && r.Source != FromMemory }
 
 // storedRecord is the format of a Record, which has no field for the phase.
@@ -95,7 +98,7 @@ func (r *Record) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 // Source is where a recovered cluster gets its state.
 type Source string
 
-// The sources.
+// These are the sources of a recovered cluster's state.
 const (
 	FromSurvivor Source = "survivor"
 	FromBackup   Source = "backup"

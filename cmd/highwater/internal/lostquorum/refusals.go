@@ -9,7 +9,7 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 )
 
-// maxClockSkew is the most that nodes accept for an automatic floor.
+// maxClockSkew is the largest difference between clocks that the nodes accept when they set an automatic floor.
 const maxClockSkew = time.Minute
 
 // WhyNotDown returns why a cluster may work, which a recovery would stop.
@@ -50,7 +50,7 @@ func (f *Facts) whyNotFromSource() (all []string) {
 			all = append(all, recovery.NoSurvivor(n.disk()))
 		}
 	case source != FromMemory && !f.DiscardData:
-		// An interrupted run may have left part of a node's files.
+		// If this run continues an interrupted run, unreadable data may be only files that the earlier run has left.
 		resumes := f.Lineage.Recovery.IsPending() && f.Lineage.Recovery.Source == source
 		hasData := func(n *Node) bool {
 			return slices.Contains(f.survivors(), n) || n.Data.InMemory || n.Data.Problem != "" && !resumes
@@ -100,7 +100,8 @@ func (f *Facts) oldClusters() []string {
 	return known.Clusters
 }
 
-// whyNotContinue keeps a repeated command from skipping a part of its request silently.
+// whyNotContinue returns why a repeated command cannot continue with the cluster that is already recovered: it names
+// another source, or has flags that come too late. Continuing would silently skip that part of the request.
 func (f *Facts) whyNotContinue() (all []string) {
 	record := f.Lineage.Recovery
 	if f.Backup != nil && f.Backup.Checksum() != record.Backup || f.WithoutBackup && record.Source != FromNothing ||

@@ -81,7 +81,7 @@ func (f *Facts) Continues() bool {
 	case record.NewCluster == "" && !made.Exists():
 		return f.Founders != nil && f.Founders.CanForm
 	}
-	// The data of a node that keeps exiting may be locked.
+	// Also count a crashing node whose data is unreadable, because the data may only be locked.
 	holders := IDsOf(f.Where(func(n *Node) bool { return f.HasNewData(n) || n.Crashing && n.Data.Problem != "" }))
 	if made.Exists() {
 		return recovery.IsMajority(holders, nodeapi.VotersOf(made.Current))
@@ -148,7 +148,8 @@ func (f *Facts) memoryIsNewerThan(disk Data) bool {
 		slices.ContainsFunc(f.Rescued, func(b *Backup) bool { return isNewer(b.ClusterID, b.term, b.Index) })
 }
 
-// prefersADisk reports whether a survivor has the newest state, or has been chosen already.
+// prefersADisk reports whether the recovery begins from a survivor's disk rather than from a node's memory: the disk has
+// the newest state, or has been chosen already.
 func (f *Facts) prefersADisk() bool {
 	survivors := f.survivors()
 	isChosen := func(n *Node) bool { return n.ID == f.Survivor || f.IsRewritten(n) }

@@ -10,11 +10,11 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Once a node has the new cluster's data, the user can finish the recovery by hand, with the starts that the command was
-// given. So the record keeps those starts, and a later recovery refuses them.
+// Once a node has the new cluster's data, the user can finish the recovery by hand, with the sequences' start values that
+// the command was given. So the record keeps those values, and a later recovery refuses to use them again.
 
-// givenStart is the prefix of an entry in Record.Flags that holds a given start, as NAME=START. The starts have no field of
-// their own, because v0.18.0 would call a record with a new field corrupt.
+// givenStart is the prefix of an entry in Record.Flags that holds a sequence's start value, as NAME=START. The starts have
+// no field of their own, because v0.18.0 would call a record with a new field corrupt.
 const givenStart = "given "
 
 func (r Record) givenStarts() map[string]lease.Token {
@@ -29,8 +29,8 @@ func (r Record) givenStarts() map[string]lease.Token {
 	return starts
 }
 
-// give records the starts. Each replaces an earlier start of the same sequence, so that the user can correct a mistake while
-// the cluster is paused.
+// give adds sequences' start values to the record. Each replaces an earlier value of the same sequence, so that the user can
+// correct a mistake while the cluster is paused.
 func (r *Record) give(starts []recovery.Start) {
 	for _, s := range starts {
 		prefix := givenStart + s.Name + "="
@@ -41,7 +41,8 @@ func (r *Record) give(starts []recovery.Start) {
 	}
 }
 
-// UsedStarts returns the starts that a later recovery must exceed, if the latest recovery's cluster may have run.
+// UsedStarts returns the sequences' start values that a later recovery must exceed, if the latest recovery's cluster may
+// have run.
 func (h *Lineage) UsedStarts() map[string]lease.Token {
 	starts := h.Recovery.givenStarts()
 	for name, start := range h.Starts {
@@ -59,7 +60,8 @@ func (f *Facts) newClusterMayHaveRun() bool {
 	return f.Lineage.Recovery.Phase >= Started || slices.ContainsFunc(f.Nodes, isResumed)
 }
 
-// noteStarts records the starts of a run that continues with a new cluster.
+// noteStarts saves the sequences' start values in the record, for a run that continues with a new cluster that an earlier
+// run has made.
 func (r *Run) noteStarts(ctx context.Context) error {
 	f := r.Site.Facts()
 	given, starts := f.Lineage.Recovery.givenStarts(), f.Starts
@@ -69,7 +71,8 @@ func (r *Run) noteStarts(ctx context.Context) error {
 	return Save(ctx, r.Site, func(record *Record) { record.give(starts) })
 }
 
-// WhyStartsRepeat refuses a command that is repeated after the cluster which it made has been lost too.
+// WhyStartsRepeat returns a refusal for each sequence whose start value an earlier recovery may have used. That happens if a
+// command is repeated after the cluster which it made has been lost too.
 func (f *Facts) WhyStartsRepeat() (all []string) {
 	earlier, continues := f.Lineage.Starts, f.Continues()
 	if !continues && f.newClusterMayHaveRun() {

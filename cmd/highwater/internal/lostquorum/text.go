@@ -109,7 +109,7 @@ func (f *Facts) describeData(n *Node) string {
 	return fmt.Sprintf("%s: term %d, index %d, %s", n.ID, n.Data.Term, n.Data.Index, age)
 }
 
-// passedOver returns the states that are newer than that of the node which the user has chosen.
+// passedOver names the sources whose state is newer than that of the survivor that the user has chosen.
 func (f *Facts) passedOver() (names []string) {
 	if f.Survivor == "" || f.Source() != FromSurvivor {
 		return nil

@@ -32,7 +32,7 @@ type API interface {
 	// BackUp writes a node's own state, which needs no quorum.
 	BackUp(ctx context.Context, access setup.Access, url string, to io.Writer) error
 	InspectBackup(content []byte) (Backup, error)
-	// The rest are the parts of highwater finish-recovery --resume.
+	// The remaining methods are the steps of highwater finish-recovery --resume.
 	ReadPausedCluster(ctx context.Context, access setup.Access, urls []string) (recovery.Facts, error)
 	Finish(ctx context.Context, access setup.Access, urls []string, plan *recovery.Plan) error
 	Listen(ctx context.Context, access setup.Access, urls []string, progress func(string)) error
@@ -50,7 +50,7 @@ type Backup struct {
 
 // HTTP is the API of real nodes.
 type HTTP struct {
-	// Config, if set, replaces the access that the methods are given.
+	// Config, if set, returns the client's configuration, and the methods then ignore their parameter access.
 	Config func(urls []string) client.Config
 }
 
@@ -76,7 +76,8 @@ func (a HTTP) Remove(ctx context.Context, access setup.Access, urls []string, id
 	return c.RemoveNode(ctx, id)
 }
 
-// Responding also tries the first address as an API, because a proxy may be the only way to it.
+// Responding implements [API]. Besides dialling each address, it sends an HTTP request to the first, which may be
+// reachable only through an HTTP proxy.
 func (HTTP) Responding(ctx context.Context, access setup.Access, addresses []string) (open []string, isNode bool) {
 	open = make([]string, len(addresses))
 	var dialing sync.WaitGroup

@@ -18,7 +18,8 @@ func (c State) otherVoters(id string) (ids []string) {
 	return ids
 }
 
-// HasQuorumWithout reports whether the other voters serve without a node, or the directory has no other.
+// HasQuorumWithout reports whether the voters other than id that serve are a quorum. It also reports true for a cluster
+// of one node.
 func (c *Cluster) HasQuorumWithout(id string) bool {
 	others := c.otherVoters(id)
 	serving := slices.DeleteFunc(slices.Clone(others), func(id string) bool { return !c.Serves(id) || c.Views[id].Leader == "" })
@@ -30,12 +31,12 @@ func (c *Cluster) IsToBlame(id string) bool {
 	if c.Serves(id) {
 		return slices.ContainsFunc(c.Current.BrokenLinks, func(link wire.Link) bool { return link.From == id || link.To == id })
 	}
-	if _, responds := c.Views[id]; !responds { // if no node does, the fault is more likely on the operator's side
+	if _, responds := c.Views[id]; !responds { // blame the node only if others respond; otherwise suspect the operator's side
 		return len(c.Views) > 0 || len(c.Nodes) == 1
 	}
 	others := c.otherVoters(id)
 	responding := slices.DeleteFunc(slices.Clone(others), func(id string) bool { return c.Views[id].ClusterID == "" })
-	return c.HasLeader() || len(responding)+1 >= quorum.Of(len(others)+1) // a quorum was within the node's reach
+	return c.HasLeader() || len(responding)+1 >= quorum.Of(len(others)+1) // the node could have reached a quorum
 }
 
 // OthersDown names the nodes other than id that do not serve.

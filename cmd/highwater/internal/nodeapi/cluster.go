@@ -14,13 +14,14 @@ import (
 	"github.com/highwater/highwater/httpapi/wire"
 )
 
-// PollInterval is the pause between two surveys.
+// PollInterval is the pause between two rounds of requests to the nodes.
 const PollInterval = 250 * time.Millisecond
 
 // Endpoint is where the API reaches a node.
 type Endpoint struct{ ID, URL string }
 
-// Cluster asks the nodes' APIs. Its state is the result of the last survey.
+// Cluster asks the nodes' APIs. Its State is the result of the last survey, which is one request to each node for its view
+// of the cluster.
 type Cluster struct {
 	State
 	API    API
@@ -53,7 +54,7 @@ func (c *Cluster) Survey(ctx context.Context) error {
 	}
 	c.State, c.Errors = NewState(views...), map[string]error{}
 	for i, v := range responses {
-		if v.Err != nil { // the client reports every failed connection as no-leader
+		if v.Err != nil { // trim "no-leader", which the client reports for every failed connection
 			c.Errors[c.Nodes[i].ID] = v.Err
 			c.Failures[c.Nodes[i].ID] = strings.TrimPrefix(errtext.Explain(v.Err), "no-leader: no node responded: ")
 		}
@@ -61,7 +62,7 @@ func (c *Cluster) Survey(ctx context.Context) error {
 	return nil
 }
 
-// Await surveys until a condition holds, and reports whether it does.
+// Await asks the nodes repeatedly until a condition holds or limit has passed, and reports whether the condition holds.
 func (c *Cluster) Await(ctx context.Context, limit time.Duration, condition func() bool) (bool, error) {
 	for end := time.Now().Add(limit); ; {
 		if err := c.Survey(ctx); err != nil {

@@ -13,7 +13,7 @@ import (
 // State is what the nodes' APIs say.
 type State struct {
 	Views map[string]wire.Cluster // each node's own view, by node ID
-	// Failures says why each of the other nodes gave no view, by node ID.
+	// Failures says, by node ID, why each node that is not in Views gave no view.
 	Failures map[string]string
 	// Current is the most recent view of a node that belongs to a cluster, or zero.
 	Current wire.Cluster

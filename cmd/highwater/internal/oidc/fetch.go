@@ -81,7 +81,8 @@ func (f *Fetcher) fetch(ctx context.Context, issuer string) (*keySet, error) {
 	return s.keys(ctx, issuer, keysURL)
 }
 
-// checkKeysURL allows another host, which many issuers use. Only an issuer on loopback may refer to loopback.
+// checkKeysURL validates the URL of an issuer's signing keys. The URL may have another host than the issuer, as it
+// often does, but may be on loopback only if the issuer is.
 func checkKeysURL(issuer, keysURL string) error {
 	from, err := url.Parse(issuer)
 	if err != nil {
@@ -153,7 +154,8 @@ func (s session) keys(ctx context.Context, issuer, target string) (*keySet, erro
 
 var errDenied = errors.New("access denied")
 
-// get leaves the response's text out of its errors, because a server may echo the bearer token.
+// get returns the body at a URL. It leaves the response's text out of its errors, because a server may echo the bearer
+// token.
 func (s session) get(ctx context.Context, target string) ([]byte, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, target, nil)
 	if err != nil {

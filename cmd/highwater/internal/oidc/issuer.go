@@ -17,7 +17,7 @@ import (
 type timing struct {
 	refresh            time.Duration // the interval after a successful fetch
 	minRetry, maxRetry time.Duration // the delay after a failure doubles from minRetry to maxRetry
-	demand             time.Duration // the least interval between fetches for new key IDs and, separately, for other tokens
+	demand             time.Duration // the least interval between fetches that tokens cause; new key IDs are limited separately
 	patience           time.Duration // how long after the start of a fetch requests still wait for it
 }
 
@@ -26,7 +26,7 @@ var defaultTiming = timing{
 	demand: 5 * time.Second, patience: 2 * time.Second,
 }
 
-// maxSought is how many key IDs an issuer remembers as no longer new.
+// maxSought is how many unknown or withdrawn key IDs an issuer remembers; see issuer.sought.
 const maxSought = 32
 
 // issuer keeps the signing keys of one issuer up to date. Only its goroutine fetches them.
@@ -35,7 +35,7 @@ type issuer struct {
 	timing timing
 	keys   atomic.Pointer[keySet] // never nil, and replaced only when the keys change
 	stop   context.CancelFunc
-	wake   chan struct{} // signals that due has moved
+	wake   chan struct{} // signals that the field due has changed
 
 	mu          sync.Mutex
 	due         time.Time     // when the next fetch starts, or the current one started
@@ -112,7 +112,8 @@ func (v *Verifier) keepFresh(ctx context.Context, i *issuer) {
 	}
 }
 
-// replaceKeys remembers the keys that the issuer has withdrawn, so that rejecting their tokens needs no other fetch.
+// replaceKeys installs a new set of keys. It remembers the keys that the issuer has withdrawn, so that rejecting their
+// tokens needs no other fetch.
 func (i *issuer) replaceKeys(keys *keySet) {
 	i.mu.Lock()
 	defer i.mu.Unlock()

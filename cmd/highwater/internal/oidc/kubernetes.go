@@ -42,7 +42,7 @@ func (k *Kubernetes) Issuer() string {
 func (k *Kubernetes) credential() (token, issuer string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	_ = k.readToken() // once the previous token has expired, the API server's refusal is reported
+	_ = k.readToken() // ignore the error: once the previous token expires, the API server's refusal is reported
 	return k.token, k.issuer
 }
 

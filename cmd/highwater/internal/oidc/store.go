@@ -37,7 +37,7 @@ type store struct {
 	mu      sync.Mutex
 	listed  []string // the issuers whose keys may be saved
 	sets    map[string]jsontext.Value
-	unsaved bool // the file lags behind sets
+	unsaved bool // the field sets has changes that the file lacks
 }
 
 func openStore(dir string, logger hclog.Logger) *store {

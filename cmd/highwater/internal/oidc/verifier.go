@@ -29,7 +29,7 @@ const (
 	clockSkew = time.Minute
 )
 
-// algorithms excludes HMAC, whose key would have to be a secret.
+// algorithms are the accepted signature algorithms. They exclude HMAC, whose key would have to be a secret.
 var algorithms = []jose.SignatureAlgorithm{
 	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512,
 	jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
@@ -99,7 +99,8 @@ func (v *Verifier) Close() {
 	v.refreshers.Wait()
 }
 
-// Warnings returns a clause about this node for each issuer whose tokens the node cannot verify at all.
+// Warnings returns a message, with this node as its implied subject, for each issuer whose tokens the node cannot verify
+// at all.
 func (v *Verifier) Warnings() (warnings []string) {
 	for url, i := range *v.issuers.Load() {
 		i.mu.Lock()

@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// ReadFacts asks a paused cluster. The caller adds the guards' marks.
+// ReadFacts reads the facts for a plan from a paused cluster. The caller adds the guards' marks.
 func ReadFacts(ctx context.Context, c *client.Client) (facts Facts, err error) {
 	if facts.Recovery, err = c.Recovery(ctx); err != nil {
 		return facts, err
@@ -51,13 +51,14 @@ func CarryOut(ctx context.Context, c *client.Client, p *Plan) error {
 	return nil
 }
 
-// raisePlannedFloor raises the floor if the plan says so. It reports whether the same step has made the cluster refuse any
-// start below the plan's.
+// raisePlannedFloor raises the floor if the plan says so. It reports whether the same step has made the cluster refuse to
+// start a sequence below its planned start value.
 func raisePlannedFloor(ctx context.Context, c *client.Client, p *Plan) (bounded bool, _ error) {
 	if !p.RaisesFloor {
 		return false, nil
 	}
-	// If another run has finished while this one waited for confirmation, the cluster ignores the request.
+	// Read the state again, because the cluster ignores the request to finish if another run has finished the recovery while
+	// this run waited for confirmation.
 	before, err := c.Recovery(ctx)
 	if err != nil {
 		return false, err
@@ -72,8 +73,8 @@ func raisePlannedFloor(ctx context.Context, c *client.Client, p *Plan) (bounded 
 	return bounded, nil
 }
 
-// checkRivalStart accepts a sequence that another caller has started first, as an application can without API keys, if
-// its next value is at least the plan's.
+// checkRivalStart handles a sequence that another caller has started first, as an application can in a cluster without API
+// keys. It returns an error unless the sequence's next value is known to be at least the planned start.
 func checkRivalStart(ctx context.Context, c *client.Client, s Sequence, bounded bool) error {
 	live, err := c.Sequence(ctx, s.Name)
 	const started = "another caller has just started it at "

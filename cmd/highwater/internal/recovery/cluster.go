@@ -27,11 +27,13 @@ type Cluster struct {
 	survey.Endpoints
 	// Note shows a message to the operator.
 	Note func(format string, args ...any)
-	// AcceptOverflow resumes the nodes even if one could not record every start that it has refused.
+	// AcceptOverflow resumes the nodes even if one could not record every request to start a sequence that it refused
+	// during the pause.
 	AcceptOverflow bool
 }
 
-// AwaitLeader replaces views until an endpoint serves or rejects the API key. It leaves errors to the next request.
+// AwaitLeader asks the endpoints again until one serves or rejects the API key, for at most survivorStartTimeout, and
+// returns the latest views. The caller's next request reports any error.
 func (r Cluster) AwaitLeader(ctx context.Context, views []survey.View) []survey.View {
 	decides := func(v survey.View) bool {
 		return v.Serves() || errors.Is(v.Err, &lease.Error{Code: lease.CodeUnauthenticated})

@@ -9,8 +9,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Listen gives applications the time to retry their requests, and then fails if the nodes would refuse to resume. It
-// leaves a node's other errors to the request that resumes it.
+// Listen waits long enough for applications to retry their requests, so that the paused nodes see any attempt to start
+// a sequence. It then fails if the nodes would refuse to resume. A node's other errors are left to the request that
+// resumes the node.
 func (r Cluster) Listen(ctx context.Context, views []survey.View) error {
 	_, err := r.listen(ctx, views)
 	return err
@@ -41,7 +42,8 @@ func (r Cluster) listen(ctx context.Context, views []survey.View) (unasked []str
 	return pause.Unasked, pause.Check()
 }
 
-// pauseOf asks one paused node, which asks the others.
+// pauseOf returns what the nodes have recorded during the pause, or a zero value if no node responds. It asks one
+// paused node, which asks the others.
 func (r Cluster) pauseOf(ctx context.Context, views []survey.View) lease.Pause {
 	ctx, cancel := context.WithTimeout(ctx, recoveryCheckTimeout)
 	defer cancel()

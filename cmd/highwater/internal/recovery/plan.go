@@ -14,8 +14,8 @@ import (
 // LargeToken is the first number of 15 digits, which every automatic floor has.
 const LargeToken lease.Token = 1e14
 
-// ChooseStart follows each error that names the lowest start that the cluster accepts, because that start is not necessarily
-// safe.
+// ChooseStart is the hint for an error that names the lowest start value that the cluster accepts for a sequence. That value is
+// not necessarily safe.
 const ChooseStart = "choose a start above the highest value in your own data, because the cluster may have forgotten values"
 
 // margin is added to the highest known number, to cover numbers that were issued but reached no guard.
@@ -46,7 +46,7 @@ type Plan struct {
 	DryRun    bool        `json:"dry_run"`
 	LastToken lease.Token `json:"last_token"` // the last token before the command
 	Guards    []GuardMark `json:"guards"`
-	// RaisesFloor is false if an earlier run has raised the floor. The same step stops renewals and freezes sequences.
+	// RaisesFloor is false if an earlier run has raised the floor. Raising the floor also stops renewals and freezes sequences.
 	RaisesFloor bool        `json:"raises_floor"`
 	Floor       lease.Token `json:"floor"`
 	FloorReason string      `json:"floor_reason,omitzero"`
@@ -61,7 +61,7 @@ type Plan struct {
 	// RefusedStarts and UnknownSequences have the sequences in [lease.Pause] that --sequence does not name.
 	RefusedStarts    []string `json:"refused_starts"`
 	UnknownSequences []string `json:"unknown_sequences"`
-	// Overflowed has the nodes that could not record every refused start.
+	// Overflowed has the nodes that could not record every refused request to start a sequence.
 	Overflowed []string `json:"overflowed_nodes,omitempty"`
 	// Unprotected has the sequences in NeedStart that an application's own first start would unfreeze.
 	Unprotected []string `json:"-"`
@@ -84,7 +84,7 @@ const (
 	ActionFreeze Action = "freeze"
 	ActionStart  Action = "start"
 	ActionCreate Action = "create" // the cluster does not know the sequence
-	ActionKeep   Action = "keep"   // the sequence has been started since an earlier run
+	ActionKeep   Action = "keep"   // the sequence has been given a start since an earlier run of finish-recovery
 )
 
 // Starts reports whether the plan gives the sequence a start.
@@ -95,7 +95,8 @@ func (p *Plan) ChangesAnything() bool {
 	return p.RaisesFloor || slices.ContainsFunc(p.Sequences, Sequence.Starts)
 }
 
-// LowestStarts returns the starts that the cluster would not already require.
+// LowestStarts returns the planned start values, by sequence, that are higher than the minimum that the cluster enforces
+// anyway.
 func (p *Plan) LowestStarts() map[string]lease.Token {
 	starts := map[string]lease.Token{}
 	for _, s := range p.Sequences {
@@ -145,7 +146,7 @@ func (f Facts) Plan(given []Start) (*Plan, error) {
 			}
 		case kept && !p.RaisesFloor:
 			s.Action = ActionKeep
-		case kept && q.Issued: // raising the floor freezes it again
+		case kept && q.Issued: // raising the floor freezes the sequence again, so restart it
 			s.Action, s.Start = ActionStart, q.Last+1
 		case s.Start == 0:
 			s.Action, p.NeedStart = ActionFreeze, append(p.NeedStart, q.Name)
@@ -182,7 +183,8 @@ func (f Facts) Plan(given []Start) (*Plan, error) {
 	return p, nil
 }
 
-// FollowsClocks reports whether the clocks have moved a counter that is now at n above every number that it has issued.
+// FollowsClocks reports whether the automatic floor has put a counter that is now at n above every number that the counter has
+// issued. That needs large tokens, and no doubt about the clocks.
 func FollowsClocks(r lease.Recovery, n lease.Token) bool {
 	return n >= LargeToken && r.ClockDoubt == ""
 }
@@ -214,14 +216,15 @@ func (f Facts) floor(starts map[string]lease.Token) (floor lease.Token, reason s
 		atLeast(g.Mark+margin, "the highest mark of %s plus %d", g.Target, margin)
 	}
 	for _, q := range f.Sequences {
-		// Only a frozen sequence takes a start, and only a higher floor freezes it again.
+		// To change the start of a sequence that was restarted, the floor must rise: only that freezes the sequence again, and
+		// only a frozen sequence takes a start.
 		if f.restarted(q) && changesStart(q, starts[q.Name]) {
 			atLeast(f.LastToken+1, "the cluster's last token plus 1, so that %s can be restarted", q.Name)
 		}
 		if q.Start != lease.StartAutomatic {
 			continue
 		}
-		if !f.Finished { // a sequence can be far ahead of the tokens
+		if !f.Finished { // the floor must also exceed this sequence, which can be far ahead of the tokens
 			atLeast(q.Last+margin, "the last value of %s plus %d", q.Name, margin)
 		}
 		atLeast(starts[q.Name]-1, "just below the start given for %s", q.Name)

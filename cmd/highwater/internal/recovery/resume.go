@@ -14,8 +14,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// A load balancer chooses a node for each connection or request. Even if it chooses at random among nine, this many attempts
-// almost always show a second node, and then reach all.
+// These are the numbers of requests that detect a load balancer, and that resume the nodes behind it. Even if it chooses at
+// random among nine nodes, balancerProbes requests almost always reach a second node, and balancerAttempts requests reach
+// all.
 const (
 	balancerProbes   = 20
 	balancerAttempts = 150
@@ -25,7 +26,7 @@ const (
 type Resumption struct {
 	Nodes       []wire.Resumed `json:"nodes"`
 	StillPaused []string       `json:"still_paused,omitempty"`
-	// Unasked has the members whose refused starts are unknown, because they did not respond.
+	// Unasked has the members that did not respond, so it is unknown whether they have refused to start any sequence.
 	Unasked []string `json:"unasked_nodes,omitempty"`
 	Risk
 	survey.FrozenSequences
@@ -60,7 +61,8 @@ func (p *Plan) CheckSequences() error {
 		"run this command again, and add --sequence NAME=START for each, above your own data")
 }
 
-// ResumeIfSafe fails where resume would warn and ask, because --yes has confirmed only the plan.
+// ResumeIfSafe resumes the cluster for finish-recovery --resume. It fails in the cases in which highwater resume would warn
+// and ask, because --yes has confirmed only the plan.
 func (r Cluster) ResumeIfSafe(ctx context.Context, plan *Plan) (done Resumption, _ error) {
 	const staysPaused = "the cluster stays paused"
 	if err := plan.CheckSequences(); err != nil {
@@ -91,7 +93,8 @@ func (r Cluster) ResumeIfSafe(ctx context.Context, plan *Plan) (done Resumption,
 	return done, nil
 }
 
-// Resume listens, resumes the nodes of views, which were requested at began, and records the result in done.
+// Resume calls [Cluster.Listen], resumes the nodes of views, and records the result in done. began is when the views were
+// requested.
 //
 // During a recovery, the endpoints and the addresses of their names still include the lost machines. So an endpoint that
 // does not respond is no failure if every member is known to be resumed, or if another address of its name responds.
@@ -125,7 +128,7 @@ func (r Cluster) Resume(ctx context.Context, views []survey.View, began time.Tim
 func (r Cluster) resumeAll(ctx context.Context, views []survey.View, done *Resumption) (reached []survey.Destination, failed []survey.View) {
 	for _, v := range views {
 		if v.Address != "" && v.Cluster != nil && done.has(v.Cluster.Node) {
-			reached = append(reached, v.Destination) // a node can have several addresses
+			reached = append(reached, v.Destination) // the node was already resumed at another of its addresses
 		} else if node, err := r.resumeAt(ctx, v.Destination); err == nil {
 			done.Nodes, reached = append(done.Nodes, node), append(reached, v.Destination)
 		} else {

@@ -12,7 +12,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// recoveryCheckTimeout bounds resume's check. A node without a leader takes 5 s to say so.
+// recoveryCheckTimeout bounds the requests with which resume checks whether the recovery is finished. A node without a
+// leader takes 5 s to say so.
 const recoveryCheckTimeout = 10 * time.Second
 
 // Risk is the part of resume's result that says why resuming may repeat tokens and values.
@@ -38,7 +39,7 @@ func (r Cluster) FindRisk(ctx context.Context, views []survey.View) Risk {
 		switch {
 		case err == nil:
 			return risk
-		case errors.Is(err, &lease.Error{Code: lease.CodeForbidden}): // the API key may not resume a node either
+		case errors.Is(err, &lease.Error{Code: lease.CodeForbidden}): // no risk, because this API key may not resume a node either
 			return Risk{}
 		case errors.Is(err, &lease.Error{Code: lease.CodeRefused}) && !pausedWhileOneIsDown(v):
 			return Risk{}

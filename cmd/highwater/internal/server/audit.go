@@ -31,7 +31,7 @@ type auditFile struct {
 func openAudit(path string, stderr io.Writer, logger hclog.Logger) (io.Writer, error) {
 	if path == "-" {
 		if buffer, ok := stderr.(*logbuf.Writer); ok {
-			return buffer.Direct(), nil // the audit log has a buffer and a count of lost lines of its own
+			return buffer.Direct(), nil // bypass stderr's buffer: the audit log has its own, and counts its own lost lines
 		}
 		return stderr, nil
 	}
@@ -52,7 +52,7 @@ func (a *auditFile) open() error {
 	if err != nil {
 		return err
 	}
-	// A partial line, left by a full disk or a crash, must not corrupt the next one.
+	// If a full disk or a crash has left a partial line, end it, so that it does not corrupt the next line.
 	last := []byte{'\n'}
 	if info, err := file.Stat(); err == nil && info.Mode().IsRegular() && info.Size() > 0 {
 		_, _ = file.ReadAt(last, info.Size()-1)

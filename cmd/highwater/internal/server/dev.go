@@ -192,7 +192,7 @@ func (c *DevCluster) LastToken() lease.Token {
 	return lease.Token(c.nodes[0].cluster.Status().LastToken)
 }
 
-// waitReady polls, because readiness has no event.
+// waitReady waits until the cluster is ready. It polls, because no event signals readiness.
 func (c *DevCluster) waitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, devFormTimeout)
 	defer cancel()

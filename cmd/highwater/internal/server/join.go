@@ -23,7 +23,8 @@ import (
 const (
 	// surveyTimeout is how long each --join URL has to describe its cluster.
 	surveyTimeout = 3 * time.Second
-	// surveyDialTimeout is shorter, so that an unreachable host can be told from a server that is frozen.
+	// surveyDialTimeout bounds connecting to a --join URL. It is shorter than surveyTimeout, so that an unreachable
+	// host can be told from a server that is frozen.
 	surveyDialTimeout = 2 * time.Second
 )
 
@@ -47,7 +48,7 @@ func (s *Config) joinTarget() (joinTarget, error) {
 		return t, lease.BadRequest("--join", "must be URLs like http://10.0.0.1:8400, not %q",
 			strings.Join(s.Join, ","))
 	}
-	if err != nil { // the join key is unusable, but a member needs none
+	if err != nil { // ignore an unusable join key if the node has data, because a member does not join
 		if member, _ := cluster.HasData(s.DataDir); member {
 			return t, nil
 		}
@@ -62,7 +63,8 @@ func (t joinTarget) clientFor(url string, config *tls.Config) (*client.Client, e
 	})
 }
 
-// joinTLS offers both of the node's certificates, because the API may accept clients of either CA.
+// joinTLS returns the TLS configuration for requests to --join. It offers the certificates of both of the node's ports,
+// because the API may accept clients of either CA.
 func (s *Config) joinTLS() (*tls.Config, error) {
 	config, err := s.clusterTLS().Load()
 	if err != nil {
@@ -151,9 +153,9 @@ func (t joinTarget) clusterID(ctx context.Context) (string, error) {
 func (t joinTarget) join(ctx context.Context, j cluster.Joiner) (string, error) {
 	config, err := t.tls()
 	if err != nil {
-		return "", errors.New(err.Error()) // not a refusal: the files may be in the middle of a rotation
+		return "", errors.New(err.Error()) // drop the error's code, so that the join is retried: the files may be mid-rotation
 	}
-	views, _ := t.survey(ctx, config) // the request below reports the error
+	views, _ := t.survey(ctx, config) // ignore the error, which the request to join reports too
 	if ids, urls := t.clusters(views); len(ids) > 1 {
 		for i, id := range ids {
 			ids[i] = fmt.Sprintf("cluster %s at %s", id, strings.Join(urls[id], ", "))
@@ -163,7 +165,7 @@ func (t joinTarget) join(ctx context.Context, j cluster.Joiner) (string, error) 
 	}
 	add := func(c *client.Client, err error) (string, error) {
 		if err != nil {
-			return "", errors.New(err.Error()) // not a refusal: the key file may be in the middle of a rotation
+			return "", errors.New(err.Error()) // drop the error's code, so that the join is retried: the key may be mid-rotation
 		}
 		defer c.Close()
 		return c.AddNode(ctx, wire.AddNode{

@@ -38,7 +38,8 @@ func newSurveyClient(config *tls.Config) *http.Client {
 	}
 }
 
-// vacancyTransport sets the flag of watchVacancy. Package client reports all these failures alike.
+// vacancyTransport sets the flag of watchVacancy. The client's error cannot be used for that, because it is the same
+// for every failed connection.
 type vacancyTransport struct{ next http.RoundTripper }
 
 func (t vacancyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
@@ -48,7 +49,8 @@ func (t vacancyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	})
 	resp, err := t.next.RoundTrip(req.WithContext(ctx))
 	if vacant, ok := ctx.Value(vacancyKey{}).(*atomic.Bool); ok {
-		// After a TLS 1.3 handshake, a closed connection can be the rejection of this node's certificate.
+		// A connection that is closed after a TLS handshake does not make the URL vacant, because TLS 1.3 rejects this
+		// node's certificate that way.
 		vacant.Store(err == nil && hasNoBackend(resp) || err != nil && !secured.Load() && reachedNoServer(err))
 	}
 	return resp, err

@@ -42,7 +42,8 @@ type raftSeries struct {
 }
 
 var (
-	// Most samples are times, and most gauges are not (raft 1.7.3, raft-boltdb 2.3.1).
+	// Raft's samples are times, except those that match countedSample. Its gauges are not times, except those that
+	// match timeGauge (raft 1.7.3, raft-boltdb 2.3.1).
 	countedSample = regexp.MustCompile(
 		`_(saturation|apply_batch_num|log_size|log_batch_size|logs_per_batch|write_capacity)$`)
 	timeGauge = regexp.MustCompile(`_(last_restore_duration|oldest_log_age)$`)
@@ -73,7 +74,7 @@ func (s *raftSink) AddSampleWithLabels(key []string, value float32, labels []met
 			Name: name, Help: name, ConstLabels: labels,
 			Objectives: map[float64]float64{0.5: 0.05, 0.9: 0.01, 0.99: 0.001},
 			MaxAge:     10 * time.Second,
-			AgeBuckets: 2, // each bucket sorts every sample
+			AgeBuckets: 2, // few buckets, because each bucket sorts every sample
 		})
 		return raftSeries{summary, summary.Observe, divisor}
 	})

@@ -77,13 +77,13 @@ func startNode(ctx context.Context, config cluster.Config, api apiConfig) (*Node
 		api.Listener.Close()
 		return nil, err
 	}
-	if opened.HasStoredPause() { // the cluster node has been paused since it opened, and the API does not serve yet
+	if opened.HasStoredPause() { // pause the API too, before it serves; the cluster node opened paused
 		pause.begin()
 	}
 	api.Metrics.MustRegister(opened)
 	addTolerance(api.Metrics, opened.Status)
 	n := &Node{cluster: opened, logger: config.Logger, failed: make(chan error, 1), stopping: make(chan struct{})}
-	if api.Keys != nil { // the verifier uses the data directory, which is locked only now
+	if api.Keys != nil { // create the verifier only now, when the data directory that it uses is locked
 		n.tokens = oidc.New(oidc.Config{
 			Dir: config.DataDir, Fetcher: api.Issuers, Now: config.Now, Logger: config.Logger,
 		})
@@ -156,7 +156,8 @@ func (n *Node) Wait(ctx context.Context) error {
 	}
 	err := errors.Join(reason, n.Close())
 	if n.cluster.RejoinsOnRestart() {
-		// If the process exited, its supervisor would restart it and undo the removal.
+		// Idle instead of exiting, because the process's supervisor would restart the node, which would then join
+		// again.
 		n.logger.Warn("this node was removed or replaced; idle until it is stopped or restarted")
 		<-ctx.Done()
 		return nil
@@ -174,7 +175,7 @@ func (n *Node) stop(handOver bool) error {
 		ctx, cancel := context.WithTimeout(context.Background(), StopTimeout)
 		defer cancel()
 		if node, leader := n.cluster.Names(); handOver && node == leader {
-			// The node stops even if there is no successor.
+			// A failed transfer of leadership does not keep the node from stopping.
 			if err := n.cluster.TransferLeadership(ctx); err != nil {
 				n.logger.Warn("leadership transfer failed", "error", err)
 			}

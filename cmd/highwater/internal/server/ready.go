@@ -7,9 +7,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Ready adds to the cluster's check that the node must be a voter. Rolling updates and disruption budgets stop
-// another node as soon as this node is ready. The cluster's own check cannot require a vote, because only a ready
-// node is promoted.
+// Ready returns nil if the cluster node is ready and is also a voter. The vote matters because rolling updates and
+// disruption budgets stop another node as soon as this node is ready. The cluster's own check cannot require a vote,
+// because only a ready node is promoted.
 func (a authority) Ready() error {
 	if err := a.Node.Ready(); err != nil || a.voter.Load() {
 		return err

@@ -86,7 +86,8 @@ func checkAuditFile(path string) error {
 	return err
 }
 
-// warnings names only the setting, because every API key can read a node's status, and an error can quote a file.
+// warnings reports a problem that would make a restart fail. It names only the setting, because every API key can read
+// a node's status, and an error can quote a file.
 func (c *restartCheck) warnings() []string {
 	problem := c.problem.Load()
 	if problem == nil {

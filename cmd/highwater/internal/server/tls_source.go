@@ -62,7 +62,7 @@ func (s *tlsSource) load() (*loadedTLS, error) {
 	}
 	pair := config.Certificates[0]
 	roots := config.RootCAs
-	if s.port != "cluster" { // this port's CA file verifies clients, not the node
+	if s.port != "cluster" { // the API's CA file verifies clients, so use the certificate's own chain
 		roots = issuerOf(pair)
 	}
 	return &loadedTLS{config, pair.Leaf, firstToExpire(pair, roots)}, nil
@@ -92,7 +92,7 @@ func firstToExpire(pair tls.Certificate, roots *x509.CertPool) *x509.Certificate
 	}
 	chains, err := pair.Leaf.Verify(options)
 	if err != nil {
-		options.CurrentTime = pair.Leaf.NotBefore // finds a CA that has expired since
+		options.CurrentTime = pair.Leaf.NotBefore // verify as of the leaf's start, to find a chain whose CA has since expired
 		if chains, err = pair.Leaf.Verify(options); err != nil {
 			return pair.Leaf
 		}
@@ -175,7 +175,7 @@ func (s *tlsSource) reload(now time.Time) {
 		}
 	case rejection != nil:
 		s.logger.Error("other nodes would reject the new certificate; keeping the previous certificates", "error", rejection)
-		s.retryAt = s.loaded.Load().expiring.NotAfter // once the current certificate has expired, there is nothing to lose
+		s.retryAt = s.loaded.Load().expiring.NotAfter // try again when the current certificate expires
 	default:
 		s.loaded.Store(loaded)
 		s.remindAt = now

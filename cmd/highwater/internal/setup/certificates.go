@@ -59,7 +59,7 @@ func (c *configuration) newCertificate(m *member, r Request) ([]file, error) {
 	hosts := union(nil, slices.Concat([]string{m.Host, peerHost}, m.hosts, c.names, r.Names)...)
 	m.nextHosts = hosts
 	certPath, keyPath := c.path(m.ID, m.ID+".crt"), c.path(m.ID, m.ID+".key")
-	_, unusable := textfile.KeyPair(certPath, keyPath) // for example, after a kill between writing the two files
+	_, unusable := textfile.KeyPair(certPath, keyPath) // the pair may not match, as after a kill between writing the two files
 	lacks := func(host string) bool { return !slices.Contains(certs.Hosts(m.cert), host) }
 	if !r.Renew && m.cert != nil && unusable == nil && !slices.ContainsFunc(hosts, lacks) {
 		if time.Until(m.cert.NotAfter) < expiryNotice {

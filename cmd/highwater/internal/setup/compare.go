@@ -50,7 +50,7 @@ func CompareSettled(ctx context.Context, u *Update, forget []string, views []sur
 			endpoints = append(endpoints, v.Endpoint)
 		}
 	}
-	again, _ := AskNodes(ctx, u.Access, endpoints) // without a second response, the first counts
+	again, _ := AskNodes(ctx, u.Access, endpoints) // if a node does not respond again, its first response is kept
 	for _, v := range again {
 		if responds(v) {
 			views[slices.Index(u.Access.Endpoints, v.Endpoint)] = v
@@ -83,8 +83,9 @@ func compareWithNodes(u *Update, forget []string, views []survey.View) (c Compar
 	return c
 }
 
-// judgeFailure records a failed request as a difference if it is a sign of rotated credentials. Other failures, such
-// as an expired certificate, can occur with a current directory too, so they are recorded as unknown.
+// judgeFailure records a failed request as a difference between the directory and the nodes if it is a sign of rotated
+// credentials. Other failures, such as an expired certificate, can occur with a current directory too, so they are
+// recorded as unknown.
 func (c *Comparison) judgeFailure(u *Update, forget []string, v survey.View) {
 	name, id := v.Endpoint, u.Before.IDs[v.Endpoint]
 	if id != "" {
@@ -94,7 +95,7 @@ func (c *Comparison) judgeFailure(u *Update, forget []string, v survey.View) {
 	_, otherCA := errors.AsType[x509.UnknownAuthorityError](v.Err)
 	alert, rejectsOurs := tlserror.RejectedCertificate(v.Err).(*net.OpError)
 	switch {
-	case slices.Contains(forget, id): // a forgotten node is expected to have stopped
+	case slices.Contains(forget, id): // a node that --forget names is expected to have stopped
 	case hasKey && errors.Is(v.Err, &lease.Error{Code: lease.CodeUnauthenticated}):
 		c.differs("%s refuses the directory's API keys", name)
 	case otherCA && !slices.Contains(u.Access.Omitted, v.Endpoint):
@@ -102,7 +103,7 @@ func (c *Comparison) judgeFailure(u *Update, forget []string, v survey.View) {
 	case rejectsOurs && u.Access.TLS.Cert != "" && !tlserror.IsExpiry(alert):
 		c.differs("%s refuses your client certificate", name)
 	default:
-		// The client reports every failed connection as no-leader, although the cluster may have a leader.
+		// Trim "no-leader", which the client reports for every failed connection, even if the cluster has a leader.
 		c.cannotTell("%s: %s", name, strings.TrimPrefix(errtext.Explain(v.Err), "no-leader: no node responded: "))
 	}
 }
@@ -148,7 +149,7 @@ func (c *Comparison) compareMembers(listed map[string]string, forget []string, m
 	for _, id := range slices.Sorted(maps.Keys(absent)) {
 		switch {
 		case slices.Contains(forget, id):
-		case len(members) < 3: // a recovery leaves one member, and the others need their files before they can join
+		case len(members) < 3: // inconclusive: after a recovery, the other nodes need their files before they can join
 			c.cannotTell("%s is not a member: it has yet to join, as after a recovery, or this directory predates its removal", id)
 		default:
 			c.differs("%s is in the directory, but is not a member", id)

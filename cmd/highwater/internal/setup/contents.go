@@ -29,7 +29,7 @@ func ReadNodes(dir string) (map[string]Files, error) {
 	return nodes, nil
 }
 
-// readFiles omits hidden files, and follows links to files.
+// readFiles returns the files in a node's directory. It omits hidden files, and follows links to files.
 func readFiles(dir string) (Files, error) {
 	files := Files{}
 	return files, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
@@ -72,7 +72,7 @@ func (u *Update) AccessDuring() Access {
 	if isClusterCA(a.TLS.CA) {
 		a.TLS.CA = own
 	}
-	a.further, _, _ = u.c.trustedCAs() // Plan has already read the file
+	a.further, _, _ = u.c.trustedCAs() // ignore the error, because Plan has already read the CA file
 	a.further = append(a.further, u.Before.CAs...)
 	var current []string
 	if key := u.operator.get("API_KEY"); isLiteral(key) {

@@ -15,9 +15,9 @@ import (
 
 var errNoCluster = errors.New("the node belongs to no cluster yet")
 
-// CheckDropped fails unless a majority of the cluster's members stays listed. Otherwise the listed machines could form
-// a second cluster, while the others continue as the first. If no node responds, it returns a warning that the user
-// must confirm.
+// CheckDropped fails unless a majority of the cluster's members stays in the member lists after the update. Otherwise
+// the listed machines could form a second cluster, while the others continue as the first. If no node responds, it
+// returns a warning that the user must confirm.
 func (u *Update) CheckDropped(views []survey.View) (doubt string, _ error) {
 	current := currentViews(views)
 	if len(current) == 0 {
@@ -42,7 +42,8 @@ func (u *Update) CheckDropped(views []survey.View) (doubt string, _ error) {
 	return "", nil
 }
 
-// judgeSilence returns a warning, unless a failure shows that the cluster runs.
+// judgeSilence is CheckDropped for when no node has returned a view. It returns a warning, or an error if one of the
+// failed requests shows that the cluster still runs.
 func (u *Update) judgeSilence(failures []survey.View) (warning string, _ error) {
 	dropped := strings.Join(u.Dropped, ", ")
 	var causes []error

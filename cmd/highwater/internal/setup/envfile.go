@@ -36,7 +36,7 @@ func (f *envFile) parse(text string) {
 	f.text, f.assignments = text, findAssignments(assignmentLine, text)
 }
 
-// quoting matches the parts of a value that can continue on the next line.
+// quoting matches the quoted and escaped parts of a value, which can continue on the next line.
 const quoting = `'[^']*'|"(?:[^"\\]|\\(?s:.))*"|\\(?s:.)`
 
 var (
@@ -132,7 +132,7 @@ func (f *envFile) set(name, value string) {
 	f.parse(text + "HIGHWATER_" + name + "=" + shell.Quote(value) + "\n")
 }
 
-// check fails if set could overwrite or overlook a variable.
+// check fails if the file has text with which the method set could overwrite or overlook a variable.
 func (f *envFile) check() error {
 	for _, a := range f.assignments {
 		value := f.text[a.start:a.end]

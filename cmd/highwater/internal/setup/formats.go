@@ -33,7 +33,7 @@ var (
 	bearerToken = regexp.MustCompile(`^[\w.~+/-]*=*$`)
 )
 
-// check accepts a file that is missing, has at most comments, or has this format.
+// check returns an error unless the file at path is missing, has only comments, or has this format.
 func (f format) check(path string) error {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return fmt.Errorf("%s: must be a regular file", path)

@@ -18,7 +18,7 @@ func (c *configuration) bequeath(m *member) {
 	var values []map[string]string
 	var files []Files
 	for _, other := range earlier {
-		theirs, _ := readFiles(other.Dir) // the caller of Plan reads them too, and reports the error
+		theirs, _ := readFiles(other.Dir) // ignore the error: the caller of Plan reads these files too, and reports it
 		values, files = append(values, Variables([]byte(other.settings.text))), append(files, theirs)
 	}
 

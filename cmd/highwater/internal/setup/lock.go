@@ -21,9 +21,9 @@ func lock(dir string) (unlock func(), _ error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
 		if info, err := os.Stat(dir); err == nil && info.Mode()&0o020 != 0 {
-			_ = f.Chmod(0o660) // for the team that shares dir; some file systems have no modes
+			_ = f.Chmod(0o660) // let the group that shares dir use the lock; some file systems have no modes
 		}
-		err = errors.Join(keepOwner(f, dir), f.Close()) // a run by root must not lock the owner out
+		err = errors.Join(keepOwner(f, dir), f.Close()) // a lock file that root has created must stay usable by dir's owner
 	}
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, err

@@ -89,7 +89,8 @@ func (u *Update) Lists(id, clusterAddr string) bool {
 	return m != nil && strings.EqualFold(m.peerAddr(), clusterAddr)
 }
 
-// missingHint names highwater init, because highwater apply also shows the hint, and has no --forget.
+// missingHint is the hint for a listed node whose directory is missing. It spells out highwater init, because highwater
+// apply also shows the hint, and has no --forget.
 const missingHint = "restore the directory from a backup, write it again with %s=HOST, " +
 	"or, if the node was removed from the cluster, add --forget %[1]s to highwater init --update"
 
@@ -130,7 +131,7 @@ func (u *Update) planMembers(r Request) error {
 		return err
 	}
 	for _, m := range c.members {
-		// A running node warns for as long as the list with which it started lacks a majority of the members.
+		// A node needs a restart if its old member list lacks a majority of the new members, because it warns until then.
 		remaining := slices.DeleteFunc(m.listed(), func(e entry) bool { return c.member(e.id) == nil })
 		if m.isNew {
 			u.Added = append(u.Added, m.ID)
@@ -167,7 +168,7 @@ func (u *Update) forget(r Request, known []entry) (unknown []string, _ error) {
 	return unknown, nil
 }
 
-// place moves the given nodes that exist, and adds the others.
+// place gives each of the given nodes its address: it moves a node that exists, and adds any other.
 func (c *configuration) place(given []Node) error {
 	for i, n := range given {
 		if err := n.checkBeside(given[:i]); err != nil {

@@ -56,7 +56,7 @@ func ParseHost(field, host string) (string, error) {
 		return ip.Unmap().String(), nil
 	}
 	name := strings.TrimSuffix(host, ".")
-	numeric := strings.Trim(name[strings.LastIndex(name, ".")+1:], "0123456789") == "" // a mistyped IPv4 address
+	numeric := strings.Trim(name[strings.LastIndex(name, ".")+1:], "0123456789") == "" // a numeric last label means a mistyped IPv4 address
 	if !certs.IsHostname(name) || strings.ContainsAny(name[:1], "*-") || numeric || len(name) > 253 {
 		return "", lease.BadRequest(field, "the host must be a DNS name, or a machine's IPv4 or IPv6 address, not %q", host)
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/hint"
 )
 
-// configuration is a cluster's directory.
+// configuration is the parsed content of a cluster's directory.
 type configuration struct {
 	dir, absoluteDir string
 

@@ -16,7 +16,7 @@ type order struct {
 	Job      *Job
 	OwnGroup bool // start the job in a new process group
 
-	Deadline time.Duration // the lease's deadline, on the clock that now reads
+	Deadline time.Duration // the lease's deadline, on the clock of the function now
 	Stop     bool          // the lease will not be renewed again
 
 	Signal    syscall.Signal // a signal to forward, or zero
@@ -55,7 +55,7 @@ func receive[T any](r io.Reader) <-chan T {
 func now() time.Duration {
 	var t unix.Timespec
 	if err := unix.ClockGettime(sharedClock, &t); err != nil {
-		panic(err) // only for an unknown clock
+		panic(err) // ClockGettime fails only for an unknown clock
 	}
 	return time.Duration(t.Nano())
 }

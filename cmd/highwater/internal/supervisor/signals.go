@@ -36,7 +36,8 @@ var ignored = func() (set signalSet) {
 		set |= setOf(syscall.SIGHUP)
 	}
 	if signal.Ignored(syscall.SIGINT) {
-		// The Go runtime hides SIGQUIT's original disposition. Shells ignore both for background commands.
+		// Assume that SIGQUIT was ignored too: shells ignore both signals for background commands, and the Go runtime
+		// hides SIGQUIT's original disposition.
 		set |= setOf(syscall.SIGINT) | setOf(syscall.SIGQUIT)
 	}
 	return set

@@ -43,12 +43,13 @@ func listProcesses() ([]process, error) {
 	return table, err
 }
 
-// findProcess has no shortcut here: callers fall back to listProcesses.
+// findProcess always reports false on this system, so callers fall back to listProcesses.
 func findProcess(int) (process, bool) { return process{}, false }
 
 func isIgnored(sig syscall.Signal) bool { return signal.Ignored(sig) }
 
-// witness assumes that the signals a terminal generates were sent to the whole process group, and others were not.
+// witness tells whether a signal was sent to the whole process group. On this system, it assumes that the signals a
+// terminal generates were sent to the whole process group, and others were not.
 type witness struct{}
 
 func newWitness() *witness { return &witness{} }

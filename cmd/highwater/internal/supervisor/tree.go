@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// confirmingScans must agree that a job is gone: one scan can miss a process that forks and exits meanwhile.
+	// confirmingScans is how many scans of the process table must agree that a job is gone. One scan can miss a process
+	// that forks and exits meanwhile.
 	confirmingScans = 3
 	// killTimeout bounds the wait for processes that belong to another user or are stuck in the kernel.
 	killTimeout = 5 * time.Second
@@ -62,7 +63,8 @@ func (t *tree) members() ([]process, error) {
 	return slices.DeleteFunc(found, func(p process) bool { return p.exited }), err
 }
 
-// recognizes identifies a member without its parent, for systems where init adopts orphans.
+// recognizes reports whether p belongs to the job, by its process group or because it was signalled earlier. Its parent
+// cannot tell that on systems where init adopts orphans.
 func (t *tree) recognizes(p process) bool {
 	return t.group != 0 && p.group == t.group ||
 		slices.ContainsFunc(t.signalled, func(q process) bool { return q.pid == p.pid && q.group == p.group })

@@ -76,8 +76,9 @@ func (w *watchdog) start(ownGroup bool) (err error) {
 	if !ownGroup {
 		attr.Sys.Pgid = w.group
 	}
-	// The command can run before the watchdog is scheduled again, so from here on a signal to the caller's group must
-	// miss the watchdog. A group that belongs to an outer PID namespace has no ID here: the command can only inherit it.
+	// Leave the caller's process group before starting the command, which can run before the watchdog is scheduled
+	// again. From then on, a signal to that group must miss the watchdog. The exception is a group that belongs to an
+	// outer PID namespace: it has no ID here, so the command can only inherit it.
 	if ownGroup || w.group != 0 {
 		if err := leaveGroup(); err != nil {
 			return err
@@ -131,7 +132,7 @@ func (w *watchdog) watch(orders <-chan order, children <-chan os.Signal) report 
 			wait = w.deadline - now() - w.KillMargin
 		}
 		if !hasSubreaper && w.pid == 0 {
-			children = nil // only ps is left, and its exit must not trigger another scan
+			children = nil // ignore SIGCHLD: the only child left is ps, whose exit must not cause another scan
 		}
 		select {
 		case <-time.After(min(wait, pollInterval)):

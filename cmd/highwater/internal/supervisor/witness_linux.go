@@ -42,7 +42,7 @@ func newWitness() *witness {
 
 // received reports whether the group has received sig since the last call with the same signal.
 func (w *witness) received(sig syscall.Signal) bool {
-	next := newWitness() // a pending signal cannot be cleared from outside
+	next := newWitness() // replace the cat process, because its pending signals cannot be cleared
 	seen := w.close()
 	w.cat, w.seen = next.cat, seen&^setOf(sig)
 	return seen.has(sig)

@@ -98,7 +98,7 @@ func (d Destination) LeadsTo(ctx context.Context, address string) bool {
 	if err != nil || port != cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme]) {
 		return false
 	}
-	if strings.EqualFold(host, cmp.Or(d.Address, u.Hostname())) { // the name of a stopped pod has no address
+	if strings.EqualFold(host, cmp.Or(d.Address, u.Hostname())) { // compare names first, because a stopped pod's name does not resolve
 		return true
 	}
 	ours, _ := net.DefaultResolver.LookupHost(ctx, cmp.Or(d.Address, u.Hostname()))

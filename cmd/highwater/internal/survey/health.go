@@ -66,7 +66,8 @@ func (e Endpoints) CheckCluster(ctx context.Context, c *client.Client) (Health, 
 		return Health{}, readErr
 	}
 	for {
-		// A node's view can show a member as healthy that stopped just before this command began.
+		// Count only polls since this command began, because a view can still show a member as healthy that has just
+		// stopped.
 		age := time.Since(began)
 		seen, err := e.BestView(ctx, c)
 		switch {
@@ -96,8 +97,8 @@ func (e Endpoints) CheckCluster(ctx context.Context, c *client.Client) (Health, 
 	}
 }
 
-// Judge judges a cluster that has a quorum, by one node's view. A voter counts as healthy only if it responded to
-// a poll within maxAge. The result is current unless some voter has neither done that nor been found unhealthy.
+// Judge judges a cluster that has a quorum, by one node's view. A voter counts as healthy only if it responded to a poll
+// within maxAge. current is false if some voter has neither responded that recently nor been found unhealthy.
 func Judge(seen wire.Cluster, maxAge time.Duration) (_ Health, current bool) {
 	voters := slices.DeleteFunc(slices.Clone(seen.Nodes), func(n wire.Node) bool { return n.Role == wire.RoleNonvoter })
 	causes, paused, granting, current := []string{}, false, 0, true

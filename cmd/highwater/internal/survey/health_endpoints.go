@@ -80,7 +80,8 @@ func tryVoter(ctx context.Context, nodes Endpoints, address string, failed []Vie
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	for _, v := range failed {
-		// The probe would miss a refused API key, and a certificate that lacks only the name that clients use.
+		// Return the endpoint's own error if it is about the API key or the certificate. A request to the advertised
+		// address would miss a refused API key, and a certificate that lacks only the name that clients use.
 		if (v.FailedOnCertificate() || IsRefusal(v.Err)) && v.LeadsTo(ctx, address) {
 			return v.Err
 		}

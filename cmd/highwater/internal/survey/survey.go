@@ -44,7 +44,7 @@ func (e Endpoints) Ask(ctx context.Context, d Destination) View {
 		return View{Destination: d, Err: err}
 	}
 	defer c.Close()
-	var served atomic.Pointer[x509.Certificate] // a dial can outlast its request
+	var served atomic.Pointer[x509.Certificate] // atomic, because the TLS handshake can finish after the request has returned
 	trace := &httptrace.ClientTrace{TLSHandshakeDone: func(s tls.ConnectionState, err error) {
 		if err == nil {
 			served.Store(s.PeerCertificates[0])

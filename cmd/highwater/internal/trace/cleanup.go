@@ -9,7 +9,7 @@ import (
 // maxLockedTables is how many waits for a table's lock may fail before the removal of the triggers stops.
 const maxLockedTables = 3
 
-// readObjects returns the statements that drop the triggers, by table, and the names of the logs.
+// readObjects returns the statements that drop the triggers, by table, and the names of the trace's log tables.
 func readObjects(ctx context.Context, d Database) (drops map[string][]string, logs []string, err error) {
 	var name, drop string
 	drops = map[string][]string{}

@@ -31,7 +31,7 @@ type Database interface {
 
 const truncate = "truncate"
 
-// operations ends with truncate, for which only PostgreSQL has a trigger.
+// operations are the traced operations. The last is truncate, for which only PostgreSQL has a trigger.
 var (
 	operations    = []string{"insert", "update", "delete", truncate}
 	rowOperations = operations[:3]
@@ -40,12 +40,14 @@ var (
 const (
 	logColumns = "number INTEGER NOT NULL, with_token BIGINT NOT NULL DEFAULT 0, " +
 		"without_token BIGINT NOT NULL DEFAULT 0, role VARCHAR(400), statement VARCHAR(500)"
-	// firstRow is missing from the log if something has emptied it, as test frameworks do with every table.
+	// firstRow is the number of a row that the log table has from its creation. The row is missing if something has
+	// emptied the table, as test frameworks do with every table.
 	firstRow = -1
 
 	// lockSeconds limits each wait for a table's lock.
 	lockSeconds = "5"
 )
 
-// triggerName ends with a number, which the name of a guard's trigger never does.
+// triggerName returns the name of a trace's trigger. It ends with a number, which the name of a guard's trigger never
+// does.
 func triggerName(number int) string { return "fence_trace_" + strconv.Itoa(number) }

@@ -51,7 +51,8 @@ func (m mysql) check(ctx context.Context) (name string, err error) {
 	if (err == nil && !guarded) || isMissing(err) {
 		return "", errNoGuard
 	}
-	// The server checks a privilege before it looks for the table.
+	// These statements test privileges without changing anything. The table fence_trace_absent need not exist, because the
+	// server checks a privilege before it looks for the table.
 	for _, statement := range []string{
 		"CALL fence.current_transaction(@fence_trace, @fence_trace)",
 		"SELECT 1 /*!80000 FROM performance_schema.data_locks, performance_schema.events_transactions_current */ LIMIT 0",
@@ -77,8 +78,8 @@ func isMissing(err error) bool {
 
 const mysqlTriggers = "information_schema.TRIGGERS WHERE TRIGGER_NAME REGEXP '^fence_trace_[0-9]+$'"
 
-// tables identifies a table's storage by its IDs in InnoDB's dictionary, one for each partition. The results are joined
-// in Go, because information_schema ignores the case of names.
+// tables lists the application's tables. It identifies a table's storage by its IDs in InnoDB's dictionary, one for each
+// partition. The results are joined in Go, because information_schema ignores the case of names.
 func (m mysql) tables(ctx context.Context) (all []table, err error) {
 	var key, value string
 	triggers, storage := map[string]string{}, map[string]string{}
@@ -87,7 +88,8 @@ func (m mysql) tables(ctx context.Context) (all []table, err error) {
 	if err != nil {
 		return nil, err
 	}
-	// The dictionary encodes names as file names. MariaDB can do the same, and MySQL has the tablespaces' plain names.
+	// InnoDB's dictionary encodes table names as file names. On MariaDB, the next query encodes the tables' names the same
+	// way. On MySQL, this query reads the tablespaces' plain names instead.
 	err = m.each(ctx, `SELECT /*M! NAME, TABLE_ID FROM information_schema.INNODB_SYS_TABLES */
 		/*!80000 IF(t.SPACE_TYPE = 'Single', s.NAME, t.NAME), t.TABLE_ID
 		FROM information_schema.INNODB_TABLES t JOIN information_schema.INNODB_TABLESPACES_BRIEF s USING (SPACE) */
@@ -120,7 +122,8 @@ func (m mysql) tables(ctx context.Context) (all []table, err error) {
 
 func (mysql) log() string { return "fence_trace_log" }
 
-// The primary key is not an AUTO_INCREMENT column, whose lock would make writers wait for each other.
+// createLog returns the statements that create the log table. Its primary key is not an AUTO_INCREMENT column, whose lock
+// would make writers wait for each other.
 func (mysql) createLog() []string {
 	return []string{
 		"CREATE TABLE fence_trace_log (id BIGINT UNSIGNED PRIMARY KEY, " + logColumns + ") ENGINE=InnoDB CHARSET=utf8mb4",
@@ -130,9 +133,9 @@ func (mysql) createLog() []string {
 
 func (mysql) dropLog() []string { return []string{"DROP TABLE IF EXISTS fence_trace_log"} }
 
-// mysqlTrigger has the guard check the session's latest claim. A failed check is slow, so the failure is remembered for
-// the rest of the statement. SELECT … INTO stores it, because a SET can end a claim. The errors 1146 and 1305 mean that
-// the log or the guard was dropped after a trace was killed.
+// mysqlTrigger is the format of a trace's trigger. It asks the guard whether the session's latest claim is still valid. A
+// failed check is slow, so the failure is remembered for the rest of the statement. SELECT … INTO stores it, because a SET
+// can end a claim. The errors 1146 and 1305 mean that the log or the guard was dropped after a trace was killed.
 //
 // A rollback to a savepoint can release the mark's lock, and leave the claim. The guard's check would lock the mark again,
 // which nothing does without a trace. Only MySQL shows whether the lock is still held.
@@ -170,7 +173,8 @@ func (mysql) createTriggers(t table, first int) (all []string) {
 	return all
 }
 
-// objects covers the whole server if the connection has no application's database, as fence status does.
+// objects implements [Database]. Its query searches the whole server if the connection has no application's database, as
+// with fence status.
 func (mysql) objects() string {
 	const inScope = "(IFNULL(DATABASE(), 'fence') = 'fence' OR CAST(%s AS BINARY) = DATABASE())"
 	return "SELECT CONCAT(TRIGGER_SCHEMA, '.', EVENT_OBJECT_TABLE), CONCAT('DROP TRIGGER ', TRIGGER_NAME) FROM " +

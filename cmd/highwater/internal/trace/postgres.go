@@ -51,7 +51,8 @@ func (p postgres) lock(ctx context.Context) (held, error) {
 	}, nil
 }
 
-// check reads only the catalog, because the tables' owner may have no access to a guard that a superuser installed.
+// check implements [Database]. It reads only the catalog, because the tables' owner may have no access to a guard that a
+// superuser installed.
 func (p postgres) check(ctx context.Context) (name string, err error) {
 	var guarded, mayCreate bool
 	err = p.scan(ctx, `SELECT current_database(), has_database_privilege(current_database(), 'CREATE'),
@@ -69,8 +70,8 @@ func (p postgres) check(ctx context.Context) (name string, err error) {
 const postgresTriggers = `pg_trigger t WHERE t.tgfoid IN (
 	SELECT oid FROM pg_proc WHERE proname = 'count_rows' AND pronamespace = to_regnamespace('fence_trace'))`
 
-// tables lists partitions too: a statement fires only the triggers of the table that it names. A trigger's xmin shows
-// if it was disabled for a while.
+// tables lists the application's tables, including partitions, because a statement fires only the triggers of the table
+// that it names. It also reads each trigger's xmin, which changes if the trigger was disabled for a while.
 func (p postgres) tables(ctx context.Context) (all []table, err error) {
 	var t table
 	var ancestors string

@@ -9,7 +9,7 @@ import (
 // Verdict summarizes a trace.
 type Verdict string
 
-// A write without a token is Unfenced even if the trace was incomplete.
+// These are the verdicts. A write without a token makes the verdict Unfenced even if the trace was incomplete.
 const (
 	Fenced       Verdict = "fenced"
 	Unfenced     Verdict = "unfenced"
@@ -22,7 +22,7 @@ type Result struct {
 	Verdict  Verdict  `json:"verdict"`
 	Writes   []Write  `json:"writes"`
 	Ignored  []string `json:"ignored"`
-	// Causes says why writes may be missing.
+	// Causes says why the trace may have missed writes.
 	Causes []string `json:"causes"`
 }
 
@@ -37,7 +37,7 @@ type Write struct {
 	Statement string   `json:"statement,omitempty"`
 }
 
-// doubt records a reason why writes may be missing, unless cause is nil.
+// doubt records a reason why the trace may have missed writes, unless cause is nil.
 func (r *Result) doubt(cause error) {
 	if cause != nil {
 		r.Causes = append(r.Causes, cause.Error())

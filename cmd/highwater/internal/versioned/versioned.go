@@ -14,8 +14,8 @@ import (
 // Version is the format version of every record that this release writes.
 const Version = 1
 
-// ErrNewer means that a record's version is above [Version]. Its text follows the name of the record, as that of every error
-// of [Decode] does.
+// ErrNewer means that a record's version is above [Version]. Like every error of [Decode], its text is meant to follow the
+// record's name in a message.
 var ErrNewer = errors.New("was written by a newer release of highwater")
 
 // Decode parses a record. It rejects another version, and any field that R lacks.
