@@ -22,8 +22,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// applyCommand reads only how to connect from the environment. A permission to do something dangerous would be forgotten
-// there.
+// applyCommand has the flags of highwater apply. Only the flags about connecting have environment variables, because a
+// variable that permits something dangerous could be set and then forgotten.
 type applyCommand struct {
 	printFlags
 	Nodes []string `arg:"" optional:"" name:"node" sep:"none" help:"ID=HOST or ID=HOST:PORT: add a node, or change its address."`
@@ -115,7 +115,8 @@ func hasTerminal() bool {
 	return true
 }
 
-// serveSettings returns the variables of the flags of serve. No secret has a flag.
+// serveSettings returns the names of the environment variables of serve's flags. A plan may show their values, because
+// no secret has a flag.
 func serveSettings(model *kong.Application) (names []string) {
 	for _, command := range model.Children {
 		if command.Name == "serve" {
@@ -147,7 +148,8 @@ func (c *applyCommand) Run(ctx context.Context, command *kong.Context, out *stre
 	}
 }
 
-// runError drops the code of a node's or a file's error, which would select another exit code.
+// runError returns the error with which a run exits. It drops any error code from a node or a file, which would select a
+// misleading exit code.
 func runError(ctx context.Context, err error) error {
 	switch {
 	case err == nil:
@@ -213,7 +215,7 @@ func (c *applyCommand) apply(ctx context.Context, out *streams, request apply.Re
 
 func machineCells(n apply.Node) []string { return []string{n.ID, n.Host, n.Versions(), n.State} }
 
-// printApplyPlan prints nothing with --json, whose only output follows the run.
+// printApplyPlan prints the plan. With --json it prints nothing, because the only output is then the result of the run.
 func printApplyPlan(out *streams, r apply.Result, cells func(apply.Node) []string) error {
 	if out.JSON {
 		return nil

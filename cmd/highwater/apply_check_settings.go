@@ -10,8 +10,8 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
 )
 
-// checkSettings is serve --check for apply, which runs it on a machine with the node's environment. It exits with 0
-// whatever the verdict. Other releases of apply depend on its name and output.
+// checkSettings is the form of serve --check that apply runs on a machine, with the node's environment. It exits with 0
+// even if the settings are invalid, and prints its verdict. Other releases of apply depend on its name and output.
 type checkSettings struct{}
 
 func (*checkSettings) Run(ctx context.Context, out *streams) error {

@@ -108,7 +108,7 @@ func showRecovery(out *streams, plan *recovery.Plan, resume bool) {
 	} else if out.JSON {
 		out = &streams{Out: out.Err, Err: out.Err}
 	}
-	_ = out.print(nil, func(w io.Writer) { // the run's last line reports a closed output
+	_ = out.print(nil, func(w io.Writer) { // ignore the error, which printing the run's result reports too
 		fmt.Fprintln(w)
 		printPlan(w, plan)
 	})

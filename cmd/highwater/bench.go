@@ -20,7 +20,7 @@ import (
 // leaves behind expire after this time.
 const benchTTL = 30 * time.Second
 
-// Limits of a run. Every operation's latency is stored, in 8 bytes.
+// These constants limit a benchmark run. Every operation's latency is stored, in 8 bytes.
 const (
 	maxBenchClients  = 10_000
 	maxBenchDuration = 10 * time.Minute
@@ -208,7 +208,7 @@ func (w *worker) run(ctx context.Context, from, until time.Time) {
 		start, end, err := w.operation(w, ctx)
 		switch {
 		case end.Before(from) || ctx.Err() != nil:
-			// Outside the measured period.
+			// The operation finished before the measured period, or was interrupted, so it is not counted.
 		case err != nil:
 			// Failures after the period's end count too, because the client's retries have delayed them.
 			w.errors[errorName(err)]++
@@ -218,7 +218,7 @@ func (w *worker) run(ctx context.Context, from, until time.Time) {
 		}
 	}
 	if w.held.Token != 0 {
-		// Best effort, because the lease expires anyway.
+		// A failure to release is ignored, because the lease expires anyway.
 		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
 		releaseGrant(cleanup, w.client, w.held)
@@ -289,7 +289,7 @@ func (w *worker) handover(ctx context.Context) (began, ended time.Time, err erro
 	}
 	w.release.mu.Lock()
 	if began = w.release.at; began.Before(requested) {
-		began = requested // this worker was not waiting at the release
+		began = requested // this worker asked for the lease after the release, so measure from its request
 	}
 	w.release.at = time.Now()
 	w.release.mu.Unlock()

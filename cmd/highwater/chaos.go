@@ -149,7 +149,7 @@ func (c *chaosCommand) Run(ctx context.Context, out *streams) error {
 	return chaosVerdict(result, out)
 }
 
-// chaosVerdict returns nil only if the run was conclusive and found no violation.
+// chaosVerdict returns nil only if the chaos run was conclusive and found no violation.
 func chaosVerdict(result chaos.Summary, out *streams) error {
 	if len(result.Violations) > 0 {
 		return hint.With(errors.New("the run found violations"), "see the history and logs in %s", result.Folder)

@@ -18,14 +18,15 @@ import (
 // tokensAndSequences names, in warnings, the numbers that grow when the floor is raised.
 const tokensAndSequences = "tokens, and sequences without an explicit start,"
 
-// enlarges reports whether a counter that jumps from the value from to the value to outgrows the columns that were wide
-// enough before: whether it reaches a 32-bit limit or recovery.LargeToken.
+// enlarges reports whether raising a token or sequence value from "from" to "to" could overflow a database column that
+// was wide enough before. That is so if the jump reaches a 32-bit limit or recovery.LargeToken.
 func enlarges(from, to lease.Token) bool {
 	crosses := func(limit lease.Token) bool { return from < limit && to >= limit }
 	return crosses(math.MaxInt32) || crosses(math.MaxUint32) || crosses(recovery.LargeToken)
 }
 
-// warnOfGrowth prints a warning if an action enlarges a counter, and reports whether it does.
+// warnOfGrowth prints a warning if an action raises a counter so far that it could overflow a column (see enlarges). It
+// reports whether it has warned.
 func warnOfGrowth(out *streams, action, what string, from, to lease.Token) bool {
 	if !enlarges(from, to) {
 		return false
@@ -54,13 +55,14 @@ func requireConsent(ctx context.Context, out *streams, question, risk string) er
 	return nil
 }
 
-// growthFlags is embedded by commands that ask for confirmation only before they enlarge a counter.
+// growthFlags is embedded by commands that ask for confirmation only before they raise a counter so far that it could
+// overflow a column.
 type growthFlags struct {
 	Yes bool `help:"Do not ask before making small tokens or values large. Without a terminal, that requires this flag."`
 }
 
-// confirmGrowth warns and asks for confirmation if an action enlarges a counter. The action cannot be undone, and a
-// column that is too narrow can truncate two values to the same number.
+// confirmGrowth warns and asks for confirmation if an action raises a counter so far that it could overflow a column.
+// The action cannot be undone, and a column that is too narrow can truncate two values to the same number.
 func (f growthFlags) confirmGrowth(ctx context.Context, out *streams, action, what string, from, to lease.Token) error {
 	if !warnOfGrowth(out, action, what, from, to) || f.Yes {
 		return nil

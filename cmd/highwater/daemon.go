@@ -32,7 +32,8 @@ func runDaemon(command string, args []string) int {
 	})
 }
 
-// newLogger returns the logger of a long-running command, and applies its options to the whole process.
+// newLogger returns the logger of a long-running command, and makes the process's other log output use the same name,
+// level and format.
 func (s *streams) newLogger(name, level, format string) hclog.Logger {
 	options := hclog.LoggerOptions{
 		Name: name, Level: hclog.LevelFromString(level), JSONFormat: format == "json", Output: s.Err,

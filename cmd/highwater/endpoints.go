@@ -102,7 +102,7 @@ func (f endpointFlags) nodes() survey.Endpoints {
 // tokenArg is a token on the command line.
 type tokenArg lease.Token
 
-// UnmarshalText is called by kong, which adds the flag's or argument's name.
+// UnmarshalText parses a token. kong adds the flag's or argument's name to any error.
 func (t *tokenArg) UnmarshalText(text []byte) error {
 	parsed, err := lease.ParseToken("token", textfile.CleanSetting(string(text)))
 	if err != nil {
@@ -115,7 +115,7 @@ func (t *tokenArg) UnmarshalText(text []byte) error {
 // floorArg is a token floor on the command line. Zero stands for "auto".
 type floorArg lease.Token
 
-// UnmarshalText is called by kong, which adds the flag's name.
+// UnmarshalText parses a floor. kong adds the flag's name to any error.
 func (f *floorArg) UnmarshalText(text []byte) error {
 	if string(text) == "auto" {
 		*f = 0

@@ -8,7 +8,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// checkListen returns a usage error for a malformed address, because a service manager must not retry such a start.
+// checkListen returns a usage error for a malformed address, so that the exit code tells a service manager not to
+// restart the proxy.
 func checkListen(addr string) error {
 	_, port, err := net.SplitHostPort(addr)
 	if err == nil {
@@ -20,9 +21,9 @@ func checkListen(addr string) error {
 	return nil
 }
 
-// checkFirstListen tests that the proxy can listen on addr, if it has no state yet. A start that failed after creating
-// the state would keep the next start from warning that the state is new. If the state exists, the test is skipped,
-// because the port may belong to a proxy that is about to release the state.
+// checkFirstListen tests that the proxy can listen on addr, if its state directory is new. Otherwise a start could
+// create the state and then fail to listen, and the next start would not warn that the state is new. If the state
+// exists, the test is skipped, because a previous proxy that is about to exit may still have the port.
 func checkFirstListen(ctx context.Context, addr, stateDir string) error {
 	if !isNewState(stateDir) {
 		return nil

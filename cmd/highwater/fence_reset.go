@@ -50,7 +50,7 @@ func (r *fenceReset) Run(ctx context.Context, out *streams) error {
 
 func lastToken(c *client.Client) guards.LastToken {
 	return func(ctx context.Context) (lease.Token, error) {
-		now, err := c.Floor(ctx) // linearizable through any node
+		now, err := c.Floor(ctx) // this read is linearizable, whichever node receives it
 		return now.LastToken, err
 	}
 }

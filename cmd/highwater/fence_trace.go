@@ -49,7 +49,7 @@ func (f *fenceTrace) Validate() (err error) {
 
 // Run traces the command's writes. Without a command, it traces all writes until a signal arrives.
 func (f *fenceTrace) Run(ctx context.Context, out *streams) error {
-	if !signal.Ignored(syscall.SIGHUP) { // closing the terminal must not leave the triggers
+	if !signal.Ignored(syscall.SIGHUP) { // closing the terminal must not leave the trace's triggers in the database
 		var stop func()
 		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
 		defer stop()
@@ -103,7 +103,7 @@ func (f *fenceTrace) confirm(ctx context.Context, out *streams, database string,
 // s later.
 func (f *fenceTrace) runCommand(ctx context.Context, out *streams) error {
 	cmd := exec.CommandContext(ctx, f.Command[0], f.Command[1:]...)
-	if errors.Is(cmd.Err, exec.ErrDot) { // see lookPath
+	if errors.Is(cmd.Err, exec.ErrDot) { // like a shell, accept a program that a relative entry of PATH has found
 		cmd.Err = nil
 	}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, out.Out, out.Err

@@ -52,7 +52,7 @@ func (v *fenceVerify) Validate() error {
 	return checkName("--resource", v.Resource)
 }
 
-// Errors that end verify after it has printed its report or plan.
+// fence verify returns these errors after it has printed its report or plan.
 var (
 	errNotEnforced  = errors.New("the guard is not enforced")
 	errNotConform   = errors.New("not all expectations hold")
@@ -70,7 +70,7 @@ func (v *fenceVerify) Run(ctx context.Context, out *streams) error {
 	}
 	report, err := v.check(ctx, out, target)
 	err = errors.Join(err, target.Close())
-	if len(report.Tokens) > 0 { // an interrupted run has a report too
+	if len(report.Tokens) > 0 { // print the results so far even if the check was interrupted
 		err = errors.Join(err, out.print(report, report.WriteText))
 	}
 	if err == nil && !report.Holds {
@@ -99,7 +99,7 @@ func (v *fenceVerify) check(
 	if v.Paths == "" && len(target.Paths()) == 0 {
 		return report, lease.BadRequest("--paths", "is required for %s", v.Target.Kind())
 	}
-	if v.Dev && len(target.Paths()) == 0 { // only a proxy can have an authority
+	if v.Dev && len(target.Paths()) == 0 { // only a proxy has no built-in write paths, and only a proxy can confirm tokens
 		if about, err := target.About(ctx); err == nil && about.ConfirmsTokens {
 			return report, lease.BadRequest("--dev", "cannot test a proxy that has --authority; give its cluster in --endpoints")
 		}
@@ -143,14 +143,14 @@ func (v *fenceVerify) check(
 	if v.Dev {
 		dev := server.Dev{Nodes: 1, LogLevel: "off"}
 		if !options.Owners {
-			options.Resource += "/dev" // keep these tokens apart from a real cluster's
+			options.Resource += "/dev" // use a separate resource, so that these tokens do not mix with a real cluster's
 		}
 		mark, markErr := target.Mark(ctx, options.Resource)
 		switch {
 		case markErr != nil:
 			return report, markErr
 		case !options.Owners:
-			dev.Floor = lease.Token(mark.Number) // the minimum mark
+			dev.Floor = lease.Token(mark.Number) // start the tokens above the probe resource's mark, which is the guard's minimum mark
 		case mark.Number > 0:
 			return report, hint.With(
 				lease.BadRequest("--dev", "tokens start at 1, but the mark of %s is %d", v.Resource, mark.Number),
@@ -183,7 +183,8 @@ func (v *fenceVerify) check(
 	return conform.Run(ctx, target, leases, options)
 }
 
-// restart runs --restart to completion even if the check is interrupted, because cleaning up needs the store.
+// restart runs the command of --restart to completion even if the check is interrupted, because the check's cleanup
+// needs the store.
 func (v *fenceVerify) restart(w io.Writer) error {
 	cmd := exec.Command("/bin/sh", "-c", v.Restart)
 	platform.SetProcessGroup(cmd) // Ctrl-C must not reach the command
@@ -204,13 +205,14 @@ func confirmPlan(ctx context.Context, w io.Writer) error {
 	return errNotConfirmed
 }
 
-// verifyLeases holds the latest lease of each resource that a check uses.
+// verifyLeases holds the latest lease of each resource that the conformance check uses.
 type verifyLeases struct {
 	client *client.Client
 	held   map[string]*client.Held
 }
 
-// verifyTTL is the TTL of a check's leases. It is short, because a check that is killed leaves its leases to expire.
+// verifyTTL is the TTL of the conformance check's leases. It is short, because a check that is killed leaves its leases
+// to expire.
 const verifyTTL = 15 * time.Second
 
 // Acquire releases the resource's previous lease, if any, and acquires the resource for holder.

@@ -214,7 +214,7 @@ func (f *finishRecovery) thenResume(ctx context.Context, out *streams, plan *rec
 	}
 	return errors.Join(failure, out.print(result, func(w io.Writer) {
 		if result.Resumed != nil {
-			printResumed(w, recovery.Resumption{Nodes: done.Nodes}) // the frozen sequences have been named above
+			printResumed(w, recovery.Resumption{Nodes: done.Nodes}) // omit the frozen sequences, which the plan has already listed
 			fmt.Fprintln(w, removePausedSetting)
 		}
 	}))

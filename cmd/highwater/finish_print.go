@@ -82,8 +82,8 @@ func printFinished(w io.Writer, p *recovery.Plan) {
 }
 
 // describeKept says what a restore or a recovery does with the leases that it keeps. resources is the number of held
-// resources, and longest is the time until the last lease ends. Records block no work, so the nodes leave them out of
-// both figures.
+// resources, and longest is the time until the last lease ends. Leases that are only records, as of lock --once, block
+// no work, so the nodes leave them out of both figures.
 func describeKept(resources int, longest time.Duration) string {
 	if resources == 0 {
 		return "No resource is held."

@@ -98,7 +98,7 @@ func (a *acquire) Run(ctx context.Context, c *client.Client, out *streams) error
 		return err
 	}
 	if err := out.print(wire.FromLease(grant.Lease), func(w io.Writer) { fmt.Fprintln(w, grant.Token) }); err != nil {
-		// The user never saw the token, and so could not release the lease.
+		// Release the lease now: its token could not be printed, so the user could not release it.
 		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), retryFor)
 		defer cancel()
 		return errors.Join(err, releaseGrant(cleanup, c, grant))
@@ -264,7 +264,8 @@ func (l *list) Run(ctx context.Context, c *client.Client, out *streams) error {
 	})
 }
 
-// poolWaiters returns the waiters for a slot, if prefix is POOL/ and the API key may read that queue.
+// poolWaiters returns the requests that wait for a slot of a pool, if prefix is POOL/ and the API key may read that
+// queue.
 func poolWaiters(ctx context.Context, c *client.Client, prefix string) ([]lease.Waiter, error) {
 	pool, ok := strings.CutSuffix(prefix, "/")
 	if !ok || lease.CheckName("PREFIX", pool) != nil {

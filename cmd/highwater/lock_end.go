@@ -43,8 +43,8 @@ func (l lockJob) endOf(held *client.Held, result supervisor.Result) error {
 	return hint.With(err, "%s", advice)
 }
 
-// lossOf explains why the supervisor terminated the job. The supervisor does so before the client counts the lease as
-// lost. terminated is a clause that says what was terminated.
+// lossOf explains why the supervisor terminated the job. The supervisor acts shortly before the lease's deadline, so
+// the client may not have reported the loss yet. terminated is the part of the message that says what was terminated.
 func lossOf(held *client.Held, terminated string) error {
 	failure := held.RenewalError()
 	loss := context.Cause(held.Context())

@@ -33,7 +33,7 @@ func parseFenceProxy(text string) (*url.URL, error) {
 		strings.Trim(u.Path, "/")+u.RawQuery+u.Fragment != "" {
 		return nil, lease.BadRequest("--fence-proxy", "must be http://HOST:PORT or https://HOST:PORT, without a user or a path")
 	}
-	if u.Port() == "" { // curl would assume port 1080
+	if u.Port() == "" { // add the scheme's default port, or curl would assume port 1080
 		u.Host = strings.TrimSuffix(u.Host, ":") + defaultPorts[u.Scheme]
 	}
 	return &url.URL{Scheme: u.Scheme, Host: u.Host}, nil

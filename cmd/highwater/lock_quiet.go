@@ -11,8 +11,8 @@ import (
 )
 
 // explainSkip returns the error to print when the job is skipped because the lease is held, or nil to print nothing.
-// --quiet hides a skip only while the holder is within its own period. A run that hangs would otherwise stop a schedule
-// in silence.
+// --quiet hides a skip only if the holder is not overdue (see findOverdue). A run that hangs would otherwise stop a
+// schedule in silence.
 func (l lockJob) explainSkip(ctx context.Context, held error) error {
 	if !l.Quiet {
 		return held
@@ -28,7 +28,8 @@ func (l lockJob) explainSkip(ctx context.Context, held error) error {
 		"stop that run if it hangs or has left a process behind, and limit the runs with --max-hold")
 }
 
-// findOverdue returns a lease that has outlasted its period. Only --min-hold and --once state a period.
+// findOverdue returns a lease that has been held for longer than a run is expected to take: --min-hold, or with --once
+// twice --wait. Without either flag, no lease is overdue.
 func (l lockJob) findOverdue(ctx context.Context) (_ lease.Lease, found bool, _ error) {
 	period := l.MinHold
 	if l.Once != nil {

@@ -24,7 +24,7 @@ const (
 	confirmTimeout  = 10 * time.Second
 	confirmInterval = 100 * time.Millisecond
 
-	// With --best-effort, the command gives up well before Helm and the hook's Job do.
+	// bestEffortTimeout makes a command with --best-effort give up well before Helm and the hook's Job time out.
 	bestEffortTimeout  = time.Minute
 	bestEffortAttempts = 3
 )
@@ -106,8 +106,9 @@ func (n *nodePrune) prune(ctx context.Context, c *client.Client, keep []string) 
 	return surplus, nil
 }
 
-// pruneWhatIsPossible removes surplus nodes that are about to stop whatever happens. Each stopped node that stays a
-// member counts against the quorum, so an unhealthy kept node is no reason to skip the removal.
+// pruneWhatIsPossible implements --best-effort, for when the nodes outside keep will stop whether or not they are
+// removed. It removes as many of them as it can, and returns their IDs. It does so even if a kept node is unhealthy,
+// because each stopped node that stays a member counts against the quorum.
 func (n *nodePrune) pruneWhatIsPossible(ctx context.Context, c *client.Client, keep []string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, bestEffortTimeout)
 	defer cancel()
@@ -115,7 +116,7 @@ func (n *nodePrune) pruneWhatIsPossible(ctx context.Context, c *client.Client, k
 	for failures := 0; ; {
 		seen, err := n.membership(ctx, c)
 		surplus := slices.DeleteFunc(surplusNodes(seen, keep), func(id string) bool {
-			return slices.Contains(removed, id) // the view may lag
+			return slices.Contains(removed, id) // the membership that was just read may still list a removed node
 		})
 		if err == nil && len(surplus) == 0 {
 			return removed, nil
@@ -134,8 +135,8 @@ func (n *nodePrune) pruneWhatIsPossible(ctx context.Context, c *client.Client, k
 	}
 }
 
-// freshMembership returns a view in which a node is healthy only if it has reported so since the call began. An older
-// report proves nothing: a dead node stays listed as healthy for a few seconds.
+// freshMembership returns the cluster's membership, in which a node is healthy only if it has reported so since the
+// call began. An older report proves nothing: a dead node stays listed as healthy for a few seconds.
 func (n *nodePrune) freshMembership(ctx context.Context, c *client.Client) (wire.Cluster, error) {
 	for began := time.Now(); ; {
 		elapsed := time.Since(began) // read before the request, so that latency cannot make a report look newer

@@ -43,7 +43,8 @@ func newSpool() (spool, error) {
 	if err != nil {
 		return spool{}, hint.With(err, "a pipe needs a temporary file; set TMPDIR to a writable directory")
 	}
-	// Unlinking now leaves nothing behind after SIGPIPE. Windows does not allow it.
+	// Unlink the file at once, so that nothing is left behind if SIGPIPE kills the process. On Windows this fails, and
+	// Close deletes the file.
 	return spool{f, os.Remove(f.Name()) == nil}, nil
 }
 

@@ -4,5 +4,6 @@ package main
 
 var platformHelp []string
 
-// chaosCommand only appears in the help; see unixCommands.
+// chaosCommand is a placeholder that lists chaos in the help. The command cannot run on this platform; see
+// unixCommands.
 type chaosCommand struct{}

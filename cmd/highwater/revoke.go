@@ -35,11 +35,11 @@ func (r *revoke) Validate() error {
 // Run revokes exactly the lease or minimum hold that it has shown, or the token that --token names.
 func (r *revoke) Run(ctx context.Context, c *client.Client, out *streams) error {
 	token := lease.Token(r.Token)
-	held, err := c.Get(ctx, r.Name) // with --token, only for the report
+	held, err := c.Get(ctx, r.Name) // with --token, the lease is needed only for the output
 	record, isRecord := recordOf(held)
 	if token == 0 {
 		switch vacant, _ := errors.AsType[*lease.Error](err); {
-		case isRecord: // no process holds a record, and the result describes the record
+		case isRecord: // print no holder: no process holds a record, and the result describes it
 			token = held.Token
 		case err == nil:
 			token = held.Token
@@ -54,17 +54,17 @@ func (r *revoke) Run(ctx context.Context, c *client.Client, out *streams) error 
 			return err
 		}
 	}
-	before, _ := c.Token(ctx, token) // only for the report; the revocation explains any problem with the token
+	before, _ := c.Token(ctx, token) // only for the output; Revoke reports any problem with the token
 	revoked, err := c.Revoke(ctx, lease.RevokeRequest{Resource: r.Name, Token: token, Reason: r.Reason})
 	if err != nil {
 		return err
 	}
 	if held.Token == token && isRecord {
-		revoked.Note = record.revocation() // there is no holder to fence
+		revoked.Note = record.revocation() // replace the usual note, because a record has no holder to fence
 		return out.print(revoked, func(w io.Writer) { fmt.Fprintf(w, "revoked token %d\n%s\n", token, printable.Line(revoked.Note)) })
 	}
 	state := before.State
-	if state == lease.StateCurrent && before.MinHoldRemaining > 0 { // the lease may have ended meanwhile
+	if state == lease.StateCurrent && before.MinHoldRemaining > 0 { // read the state again, because the lease may have ended meanwhile
 		if after, err := c.Token(ctx, token); err == nil && after.State != lease.StateRevoked {
 			state = after.State
 		}

@@ -69,8 +69,9 @@ func (s *sequenceStart) Run(ctx context.Context, c *client.Client, out *streams)
 	})
 }
 
-// withRemedy replaces the usual advice for an existing sequence during a recovery. Deleting the sequence would hide it
-// from the plan of finish-recovery, and from the check of resume.
+// withRemedy adds a hint to the error of a refused start. If the sequence exists and the cluster is paused for a
+// recovery, the hint replaces the usual advice to delete the sequence. Deleting would hide the sequence from the plan
+// of finish-recovery, and from the check of resume.
 func (s *sequenceStart) withRemedy(ctx context.Context, c *client.Client, err error) error {
 	switch refusal, ok := errors.AsType[*lease.Error](err); {
 	case ok && refusal.Code == lease.CodeBadRequest && refusal.Field == "start":
@@ -84,8 +85,8 @@ func (s *sequenceStart) withRemedy(ctx context.Context, c *client.Client, err er
 	return err
 }
 
-// confirm asks for confirmation before a frozen sequence is enlarged. It does not ask about a deleted sequence, which
-// cannot be told from a new sequence.
+// confirm asks for confirmation if the new start of a frozen sequence could overflow a column (see enlarges). It does
+// not ask about a deleted sequence, which cannot be told from a new sequence.
 func (s *sequenceStart) confirm(ctx context.Context, c *client.Client, out *streams) error {
 	to := lease.Token(s.Start)
 	if !enlarges(0, to) {

@@ -34,7 +34,7 @@ func (s *serve) Run(ctx context.Context, command *kong.Context, out *streams) er
 		err = node.Wait(ctx)
 	}
 	if err = withOwnerHint(err, s.DataDir); err != nil && s.LogFormat == "json" {
-		// A reader of the JSON log sees no other output of the process.
+		// Log the error as JSON, because a log collector would miss a message in plain text.
 		logger.Error("node exited", "error", errtext.Explain(err), "hint", remedy(err))
 		return exitStatus(exitCode(err))
 	}

@@ -44,7 +44,7 @@ func (s *sessionCreate) Run(ctx context.Context, c *client.Client, out *streams)
 // sessionArg is a session ID on the command line.
 type sessionArg lease.SessionID
 
-// UnmarshalText is called by kong, which adds the argument's name.
+// UnmarshalText parses a session ID. kong adds the argument's name to any error.
 func (s *sessionArg) UnmarshalText(text []byte) error {
 	id, err := lease.ParseSessionID("session", string(text))
 	if err != nil {

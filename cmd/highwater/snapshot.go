@@ -34,7 +34,7 @@ type backupView struct {
 	Sequences int      `json:"sequences"`
 	Ended     int      `json:"history"`
 	Frozen    []string `json:"would_freeze"`
-	// KeptAs is the new name of a file that snapshot save did not replace.
+	// KeptAs is the name to which snapshot save has renamed the previous backup, instead of overwriting it.
 	KeptAs string `json:"previous_kept_as,omitempty"`
 }
 
@@ -126,7 +126,8 @@ func (s *snapshotRestore) Run(ctx context.Context, c *client.Client, out *stream
 	if !s.Yes {
 		view.print(out.Err)
 	}
-	// Warn before demanding --yes, because in a run with --yes the warning comes too late.
+	// Warn about the jump in tokens before demanding --yes, because a run with --yes would warn only when it is too
+	// late.
 	live, err := c.Floor(ctx)
 	smallest := view.LastToken
 	if err == nil {

@@ -24,7 +24,7 @@ type streams struct {
 	Out, Err io.Writer
 	// JSON selects one JSON value instead of text.
 	JSON bool
-	// Target is filled into the fence commands that a result or a hint suggests.
+	// Target is the command's guarded store. It is filled into the fence commands that a result or a hint suggests.
 	Target guards.Target
 	// daemon is nil unless the process runs one of daemonCommands.
 	daemon *daemon.Process
@@ -52,7 +52,8 @@ func (s *streams) print(value any, text func(io.Writer)) error {
 	return lost(err)
 }
 
-// lost wraps a failure to print a result, which must not look like success.
+// lost wraps an error from printing a result, so that the command fails instead of appearing to succeed. lost(nil) is
+// nil.
 func lost(err error) error {
 	if err == nil {
 		return nil
