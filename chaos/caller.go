@@ -257,7 +257,7 @@ func (c *Caller) send(ctx context.Context, endpoint string, r Record) Record {
 	r.Endpoint = endpoint
 	method, path, body := requestOf(&r)
 	if c.proxied && (r.Op == OpRevoke || r.Op == OpEnd) {
-		r.Key = c.unique() // or else a second attempt would be refused because the first was applied
+		r.Key = c.unique() // a proxy may send the request twice, and without a key the retry would be refused
 	}
 	got := c.exchange(ctx, &r, method, path, body)
 	if r.Status != 0 {
@@ -265,7 +265,7 @@ func (c *Caller) send(ctx context.Context, endpoint string, r Record) Record {
 	}
 	turnedAway := r.Status >= http.StatusInternalServerError || r.Code == lease.CodeTooBusy
 	if c.proxied && turnedAway && (method == http.MethodPut || method == http.MethodDelete) {
-		r.Outcome = Unknown // "not applied" is true only of the last attempt
+		r.Outcome = Unknown // the proxy may have retried, and an earlier attempt may have been applied
 	}
 	c.history.Add(r)
 	return r

@@ -32,7 +32,7 @@ func (got reply) fromProxy(status int) bool {
 }
 
 // readProxyReply stores what a proxy's response means to package client. The proxy has refused the request with a 3xx
-// or 4xx, and may have forwarded it otherwise. A read has no outcome to doubt.
+// or 4xx, and may have forwarded it otherwise. A read changes nothing, so its outcome is never unknown.
 func readProxyReply(r *Record, got reply) {
 	r.Outcome, r.Detail = Unknown, fmt.Sprintf("the response is not from a node: %.100q", got.body)
 	if r.Status/100 == 3 || r.Status/100 == 4 || r.Op == OpGet || r.Op == OpQueue {

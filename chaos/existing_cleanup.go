@@ -49,7 +49,8 @@ func (r *run) cleanUp(ctx context.Context) (left []Leftover) {
 	return left
 }
 
-// deleteSequence reads first, because a node refuses a deletion without the permission even if there is no sequence.
+// deleteSequence deletes a sequence if it exists. It reads the sequence first, because a node refuses a deletion
+// without the permission even if there is no sequence.
 func (e *existing) deleteSequence(ctx context.Context, name string) error {
 	_, err := e.client.Sequence(ctx, name)
 	if err == nil {
@@ -61,7 +62,7 @@ func (e *existing) deleteSequence(ctx context.Context, name string) error {
 	return err
 }
 
-// endSessions ends the sessions that the workloads have abandoned. The API key may have others.
+// endSessions ends the sessions that the workloads have abandoned. It leaves the API key's other sessions alone.
 func (e *existing) endSessions(ctx context.Context) error {
 	if !e.sessions {
 		return nil

@@ -34,7 +34,8 @@ func named(name string) func(workload) bool { return func(w workload) bool { ret
 
 var leaseProbe = probe{"acquire a lease", "lease", produces(OpAcquire, OpHold, OpEvent), (*existing).tryLease}
 
-// probes ends with the sequence probe, so that a run which is refused leaves no sequence behind.
+// probes are the checks that precede a run on an existing cluster. The sequence probe is last, so that a run which is
+// refused leaves no sequence behind.
 var probes = []probe{
 	leaseProbe,
 	{"read a queue", "lease", produces(OpQueue), (*existing).tryQueue},
@@ -64,7 +65,7 @@ func (r *run) preflight(ctx context.Context, load *Load) error {
 		}
 	}
 	if slices.ContainsFunc(selected, named("pools")) {
-		// This is no error, because the cluster may be upgraded during the run.
+		// Too low a feature level is only a warning, because the cluster may be upgraded during the run.
 		if status, err := e.client.Cluster(ctx); err == nil && status.FeatureLevel < poolLevel {
 			r.warn(fmt.Sprintf("the workload pools is idle until the cluster has feature level %d", poolLevel))
 		}
@@ -75,8 +76,8 @@ func (r *run) preflight(ctx context.Context, load *Load) error {
 	return r.preflightCommands(ctx, load)
 }
 
-// preflightCommands checks that the effect of a command can be measured. Only a tolerated command depends on the
-// measurement.
+// preflightCommands checks that the run can measure the effect of a fault command, which needs a lease and the
+// cluster's health. A failure is an error only if the run has commands in Config.Tolerate.
 func (r *run) preflightCommands(ctx context.Context, load *Load) error {
 	e := r.existing
 	if !e.leases {
@@ -130,7 +131,8 @@ func (p probe) explain(who string, err error) error {
 	return hint.With(fmt.Errorf("%s cannot %s, so no fault was injected: %s%v", who, p.what, status, err), "%s", remedy)
 }
 
-// The probes accept that their lease or session has disappeared. Whether it may is a question for the checks.
+// The probes below do not fail if their lease or session has disappeared. They test only that a request is accepted,
+// and leave the invariants to Check.
 
 func (e *existing) tryLease(ctx context.Context) error {
 	err := e.acquireAndRelease(ctx, e.request())

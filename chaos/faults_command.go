@@ -28,7 +28,8 @@ func commandFault(repairCtx context.Context, dir, command string, tolerated bool
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return "", err
 		}
-		// A process that the command leaves running inherits this file. A pipe would break when the run exits.
+		// The output goes to a file, because a process that the command leaves running inherits it. A pipe would break
+		// when the run exits.
 		output, err := os.CreateTemp(dir, time.Now().Format("150405-*.log"))
 		if err != nil {
 			return "", err
@@ -41,7 +42,7 @@ func commandFault(repairCtx context.Context, dir, command string, tolerated bool
 
 // runCommand waits for the shell to exit, and not for the processes that it has started in the background.
 func runCommand(ctx context.Context, command string, output *os.File) error {
-	input, unused, err := os.Pipe() // empty, and not /dev/null; see terminateForeground
+	input, unused, err := os.Pipe() // an empty stdin that is not /dev/null, which terminateForeground relies on
 	if err != nil {
 		return err
 	}

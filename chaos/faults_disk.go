@@ -85,7 +85,7 @@ func (e episode) diskFull(ctx context.Context) (string, error) {
 	disk := launcher.ConfigOf(e.cluster).Disks[i]
 	err := disk.Fill(leave)
 	e.linger(ctx)
-	// A node whose write has failed may not have exited yet.
+	// Check the node repeatedly, because a node whose write has failed may not have exited yet.
 	err = errors.Join(err, disk.Release(), e.retry(func() error {
 		if !e.cluster.Process(i).Running() {
 			if err := e.cluster.Start(i); err != nil {
@@ -104,7 +104,7 @@ func (e episode) diskFrozen(ctx context.Context) (string, error) {
 		return "", err
 	}
 	e.linger(ctx)
-	e.linger(ctx) // a node notices a stalled disk only after 2 s
+	e.linger(ctx) // wait twice, because a node notices a stalled disk only after 2 s
 	return e.name(i), launcher.ConfigOf(e.cluster).Disks[i].Thaw()
 }
 

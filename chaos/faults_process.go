@@ -107,7 +107,7 @@ func (in *injector) replace(i int) error {
 	if err := in.retry(func() error {
 		err := c.RemoveNode(in.repairCtx, in.name(i))
 		if errors.Is(err, &lease.Error{Code: lease.CodeNotFound}) {
-			return nil // an earlier attempt was applied
+			return nil // an earlier attempt has already removed the node
 		}
 		return err
 	}); err != nil {

@@ -86,8 +86,9 @@ func (e episode) rollBackAllBut(ctx context.Context, spared int) (string, error)
 
 // awaitQuarantine returns the node that has quarantined itself, or -1 once all have stayed ready for quarantineTime.
 //
-// A node that kept newer data must stay out unless it wins the election. If it wins just after a restored node has led
-// in a term that both histories use, that node has entries of both, and finds out only by comparing digests.
+// A node that kept newer data must not serve unless it wins the election. It may win just after a rolled-back node has
+// led in a term that both logs use. The rolled-back node then has entries of both logs, and finds out only by comparing
+// digests.
 func (in *injector) awaitQuarantine() int {
 	for readySince := time.Now(); time.Since(readySince) < quarantineTime && in.repairCtx.Err() == nil; {
 		for i := range in.cluster.Size() {

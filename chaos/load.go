@@ -42,7 +42,7 @@ type Load struct {
 	TLS    *tls.Config
 
 	steady  int  // the number of additional clients that hold a lease throughout
-	proxied bool // see Caller
+	proxied bool // there may be a proxy in front of the nodes; see Caller.proxied
 }
 
 func (l Load) wants(w workload) bool {
@@ -59,7 +59,8 @@ func (l Load) selected() (some []workload) {
 	return some
 }
 
-// least returns the successes that the load must produce in a run of some length.
+// least returns the minimum number of successes of each operation that the load must produce in a run of the given
+// length.
 func (l Load) least(in time.Duration) Least {
 	least := Least{}
 	for _, w := range l.selected() {
@@ -76,7 +77,7 @@ func (l Load) least(in time.Duration) Least {
 // apiKey returns the source of the key that package client would use.
 func (l Load) apiKey() func() string {
 	if path := keyfile.FromEnvironment(); l.APIKey == "" && path != "" {
-		if file, err := keyfile.Open(keyfile.Variable, path); err == nil { // otherwise the nodes refuse every request
+		if file, err := keyfile.Open(keyfile.Variable, path); err == nil { // if the file cannot be opened, the nodes refuse every request
 			return file.Key
 		}
 	}
@@ -113,7 +114,7 @@ func (l Load) Run(ctx context.Context, history *History) {
 	}
 	turns := slices.DeleteFunc(l.selected(), func(w workload) bool { return w.dedicated > 0 })
 	if len(turns) == 0 {
-		turns = workloads[:1] // events and outages are only visible with traffic
+		turns = workloads[:1] // add a workload, because events and outages are visible only with traffic
 	}
 	start("c", l.Clients, func(w *worker, ctx context.Context) {
 		for ctx.Err() == nil {

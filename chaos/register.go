@@ -104,7 +104,7 @@ func (c *Caller) Write(ctx context.Context, to *Register, resource, holder strin
 	switch {
 	case err == nil:
 		r.Outcome = OK
-	case errors.Is(err, lease.ErrOutcomeUnknown): // even if the token is stale by now
+	case errors.Is(err, lease.ErrOutcomeUnknown): // the outcome stays unknown even if the token is stale by now
 		r.Outcome = Unknown
 	case errors.As(err, &conflict):
 		r.Outcome, r.Code = Refused, lease.CodeTokenConflict

@@ -135,7 +135,7 @@ func (r *run) exercise(ctx context.Context, load *Load) error {
 	registers, err := r.registers()
 	defer func() {
 		for _, to := range registers {
-			_ = to.Close() // every write has been committed
+			_ = to.Close() // ignore the error, because every write has been committed
 		}
 	}()
 	if err != nil {
@@ -192,7 +192,8 @@ func (r *run) setDeadlines(ctx context.Context) (stop func()) {
 	}
 }
 
-// mayShareDisk reports whether a stall of this machine's disk can cost a lease that the check availability requires.
+// mayShareDisk reports whether a stall of this machine's disk can make a holder lose its lease, which the availability
+// check would count as a violation.
 func (r *run) mayShareDisk() bool {
 	if r.existing != nil {
 		return len(r.Tolerate) > 0 && anyLoopback(r.Endpoints)

@@ -90,7 +90,7 @@ func (r *run) inject(f fault, e episode) Record {
 	record.Return, record.Detail = r.history.Now(), detail
 	record.Tolerated = err == nil && f.tolerated
 	if err != nil {
-		// Some faults fail without a leader, or at the end of the run.
+		// A fault that fails is recorded, and is no error: some faults fail without a leader, or at the end of the run.
 		record.Outcome, record.Detail = Unknown, strings.TrimPrefix(fmt.Sprintf("%s: %v", detail, err), ": ")
 	}
 	if errors.Is(err, errCutShort) {
@@ -136,7 +136,7 @@ func (r *run) awaitRecovery(f fault) bool {
 			return
 		}
 		pause(ctx, returnTime)
-		select { // a tolerated fault must never meet a cluster that is still degraded
+		select { // keep waiting until Duration has passed: a tolerated fault must never meet a degraded cluster
 		case <-r.faultCtx.Done():
 		case <-ctx.Done():
 		}
@@ -164,7 +164,7 @@ func (r *run) awaitOwnCluster() bool {
 			}
 		}
 	}
-	// The time counts from the end of the fault, which may itself have used up repairCtx.
+	// Use a new timeout that starts at the end of the fault, because the fault may have used up repairCtx.
 	ctx, stop := withRunningTimeout(context.WithoutCancel(r.repairCtx), 2*repairTime)
 	defer stop()
 	if err := launcher.AwaitHealthy(ctx, c); err != nil {

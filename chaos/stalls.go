@@ -64,7 +64,7 @@ func cpuOverloaded() bool {
 // recordDiskStalls is recordStalls for the disk that holds path.
 func recordDiskStalls(h *History, path string) (stop func()) {
 	return recordStalls(h, "disk", stallPeriod/4, func() bool {
-		// Only the duration matters. The nodes report a disk that fails.
+		// Ignore errors, because only the write's duration matters. The nodes report a disk that fails.
 		if f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_SYNC, 0o644); err == nil {
 			_, _ = f.WriteString("probe")
 			_ = f.Close()

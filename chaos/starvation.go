@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// errStarved ends a wait that says nothing about the run's own cluster, whose nodes reach each other through proxies in
-// this process.
+// errStarved means that a wait has timed out while this process lacked CPU time. Such a timeout says nothing about the
+// run's own cluster, whose nodes reach each other through proxies in this process.
 var errStarved = errors.New("the chaos process was starved of CPU time")
 
 // maxStretch is the most by which starvation multiplies a timeout.

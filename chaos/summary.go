@@ -28,7 +28,8 @@ type Summary struct {
 	Unknown int `json:"unknown"`
 	// Fenced counts the stale writes that a guard rejected.
 	Fenced int `json:"fenced"`
-	// Holds are managed leases, and Events the events that streams delivered.
+	// Holds counts the leases that the Go client has renewed (managed leases), and Events counts the events that streams
+	// delivered.
 	Holds  int `json:"holds,omitzero"`
 	Events int `json:"events,omitzero"`
 	// StalledMS is how long the machine itself was paused or overloaded. Lost leases are excused meanwhile.
@@ -38,8 +39,8 @@ type Summary struct {
 	// Recoveries has each fault, in the order in which they were repaired.
 	Recoveries []Recovery  `json:"recoveries"`
 	Violations []Violation `json:"violations"`
-	// Inconclusive says why a run without violations did not test its claim. A run has passed only if Violations and
-	// Inconclusive are both empty.
+	// Inconclusive says why a run without violations has not shown that the cluster behaves correctly. A run has passed
+	// only if Violations and Inconclusive are both empty.
 	Inconclusive []string `json:"inconclusive,omitzero"`
 	// Warnings say what the run did not test or could not finish, and Left what it did not remove. Neither is a violation.
 	Warnings []string   `json:"warnings,omitzero"`

@@ -22,7 +22,8 @@ func (r *run) judge(s *Summary, load Load, records []Record) {
 	} else {
 		s.Violations = slices.Concat(s.Violations, r.failedCommands(s, records), r.missingFaults(s))
 	}
-	// Too little work counts against the cluster, unless the run was starved, or disturbed a cluster that then recovered.
+	// Too few successful requests are a violation, unless the run lacked CPU time, or its faults disturbed a cluster that
+	// then recovered.
 	stalledWhileTolerating := len(r.Tolerate) > 0 && s.StalledMS > 0
 	disturbed := len(r.Commands) > 0 || stalledWhileTolerating
 	recoveredFromDisturbance := disturbed && !r.unrecovered
@@ -48,7 +49,8 @@ func atLeast(what string, have, least int) []Violation {
 	return []Violation{{Invariant: "least", Detail: fmt.Sprintf("%d %s, fewer than %d required", have, what, least)}}
 }
 
-// orderedOutage returns for how long Commands kept the cluster from serving. Nobody ordered an outage that never ends.
+// orderedOutage returns for how long the user's Commands kept the cluster from serving. It returns 0 if the cluster did
+// not recover from the last fault.
 func (r *run) orderedOutage(records []Record) (sum time.Duration) {
 	if len(r.Commands) == 0 || r.unrecovered {
 		return 0

@@ -134,7 +134,7 @@ func (w *worker) pools(ctx context.Context) {
 	}
 	grant := w.acquire(ctx, r)
 	if r.Key != "" {
-		grant = w.resend(ctx, grant) // must return the same slot
+		grant = w.resend(ctx, grant) // the retry must return the same slot
 	}
 	if grant.Outcome == OK {
 		grant.Name = cmp.Or(grant.Granted, grant.Name)

@@ -30,7 +30,7 @@ func (w *worker) withClient(ctx context.Context, transport *http.Client, use fun
 			APIKey:    w.load.APIKey, TLS: w.load.TLS, HTTP: transport, RetryFor: w.load.Timeout,
 		})
 		if err != nil {
-			return // the check reports that the workload did nothing
+			return // Check then reports that the workload did nothing
 		}
 		current, moved := context.WithCancel(ctx)
 		go func() {
@@ -114,7 +114,7 @@ func (w *worker) recordHold(ctx context.Context, c *client.Client, name string, 
 	}
 	held, err := c.Hold(ctx, lease.AcquireRequest{Resource: r.Name, Holder: r.Holder, TTL: holdTTL, Wait: time.Minute})
 	if err != nil {
-		return // there is no context to check
+		return // no lease was granted, so there is nothing to record
 	}
 	r.Token, r.LiveFrom = held.Token(), h.Now()
 	var sampling sync.WaitGroup
