@@ -44,7 +44,7 @@ func CheckBoltMeta(file io.ReaderAt) error {
 func MakeDir(path string) error {
 	err := os.Mkdir(path, 0o700)
 	if parent := filepath.Dir(path); errors.Is(err, os.ErrNotExist) && parent != path {
-		// Another node may be creating the same parent.
+		// Create the parent first. It is no error if another node creates it at the same time.
 		if err := MakeDir(parent); err != nil {
 			return err
 		}

@@ -36,7 +36,7 @@ func checkEvents(x *index, rules Rules, f *findings) {
 func checkEventContent(x *index, e *Record, f *findings) {
 	g := x.byToken[e.Token]
 	switch {
-	case g == nil || e.Event == lease.EventRestored: // a backup can contain leases that have ended since
+	case g == nil || e.Event == lease.EventRestored: // nothing to compare; a restore can bring back leases that have ended since the backup
 	case e.Holder != g.acquire.first.Holder:
 		f.add("events", evidence{g.acquire.first, e}, "event names the wrong holder for token %d", e.Token)
 	case e.Event == lease.EventGranted:

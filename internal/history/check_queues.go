@@ -13,7 +13,8 @@ func checkQueues(x *index, f *findings) {
 	shown := map[string][]span{} // by resource: the grants of waiters that were seen in its queue
 	for i := range x.records {
 		r := &x.records[i]
-		// A wait can time out just as the resource becomes free.
+		// Only an acquire without a wait proves that a waiter was passed over, because a wait can time out just as the
+		// resource becomes free.
 		if r.Op == OpAcquire && r.Reason == lease.ReasonQueued && r.WaitMs == 0 && !together[r.Name] {
 			f.add("queue", evidence{r}, "%q is free but was not granted to its waiter", r.Name)
 		}

@@ -45,7 +45,7 @@ func checkSequences(records []Record, f *findings) {
 			if before := spans[i-1]; before.last >= spans[i].first {
 				f.add("I8", evidence{before.record, spans[i].record}, "%q issued a value twice: %d to %d, and %d to %d",
 					name, before.first, before.last, spans[i].first, spans[i].last)
-				// Compare the next span with whichever of the two reaches further.
+				// Keep the range that ends later, to compare it with the next range.
 				if before.last > spans[i].last {
 					spans[i] = before
 				}

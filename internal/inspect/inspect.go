@@ -66,8 +66,8 @@ type Totals struct {
 	Waiters   int `json:"waiters"`
 	Sessions  int `json:"sessions"`
 	Sequences int `json:"sequences"`
-	// Restored counts the leases that cannot be renewed, without records. Unlike in Leases, a lease on several resources
-	// counts once.
+	// Restored counts the leases from before a restore, which cannot be renewed. It leaves out leases that are only
+	// records, such as those of lock --once. Unlike in Leases, a lease on several resources counts once.
 	Restored int `json:"restored_leases,omitzero"`
 }
 

@@ -84,7 +84,8 @@ func (f *File) Expire() {
 	f.expired = true
 }
 
-// reload reopens the path and ignores modification times, because Kubernetes redirects a symbolic link.
+// reload reads the file again. It reopens the path and ignores modification times, because Kubernetes replaces the file
+// by redirecting a symbolic link.
 func (f *File) reload() {
 	var key string
 	if info, err := os.Stat(f.path); err == nil && info.Mode().IsRegular() { // a pipe can be read only once

@@ -39,8 +39,8 @@ func NewExt4(base, feature string) (*Disk, error) {
 	if err := os.MkdirAll(base, 0o755); err != nil {
 		return nil, err
 	}
-	// A namespace that copies this system's mounts, as ip netns exec does, must lose the disk's mounts when they are
-	// unmounted.
+	// Make the mount shared, so that unmounting the disk also unmounts it in each namespace that has copied this
+	// system's mounts, as ip netns exec does.
 	if err := execute("mount", "--bind", "--make-shared", base, base); err != nil {
 		return nil, err
 	}
@@ -158,7 +158,7 @@ func (d *Disk) Thaw() error { return execute("fsfreeze", "--unfreeze", d.dir) }
 func (d *Disk) Close() error {
 	err := execute("umount", d.dir)
 	if d.below != "" {
-		// Lazily: a mount namespace that was created meanwhile keeps the image open.
+		// Unmount lazily, because a mount namespace that was created meanwhile keeps the image open.
 		err = errors.Join(err, execute("umount", "-l", d.below), execute("umount", "-l", d.base))
 	}
 	return err

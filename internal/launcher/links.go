@@ -229,7 +229,7 @@ func (l *Links) copy(to, from net.Conn, fromNode, toNode string) {
 	broken := false
 	for p := range pieces {
 		if broken {
-			continue // until the reader sees its own end
+			continue // discard the data until the reading goroutine stops
 		}
 		delay := l.pass(fromNode, toNode)
 		time.Sleep(time.Until(p.at.Add(delay))) // delay the data, as a slow link does
@@ -239,7 +239,7 @@ func (l *Links) copy(to, from net.Conn, fromNode, toNode string) {
 			_ = from.Close()
 		}
 	}
-	// A close travels over the link too.
+	// Wait for a cut link to heal before closing, because a close also travels over the link.
 	l.pass(fromNode, toNode)
 	_ = to.Close()
 }

@@ -20,14 +20,16 @@ const Limit = 2 << 20
 const (
 	// patience is how long a caller waits for the destination.
 	patience = time.Second
-	// prompt is the longest write that shows that a stall is over.
+	// prompt is the most that a write may take to count as the end of the destination's stall.
 	prompt = 100 * time.Millisecond
 	// reportInterval separates reports of dropped lines while the destination cannot keep up.
 	reportInterval = 10 * time.Second
 
-	// logChunk is PIPE_BUF on Linux: larger writes can be mixed with those of other processes on the same pipe.
+	// logChunk is the size up to which log lines are batched into one write. It is PIPE_BUF on Linux, because larger
+	// writes can be mixed with those of other processes on the same pipe.
 	logChunk = 4 << 10
-	// awaitedChunk is larger because callers are waiting, and each write costs a system call.
+	// awaitedChunk is the size up to which the lines of [Writer.WriteAndWait] are batched into one write. It exceeds
+	// logChunk because callers are waiting, and each write costs a system call.
 	awaitedChunk = 64 << 10
 )
 

@@ -38,7 +38,8 @@ func Describe(resource string, metadata []byte) (Description, bool) {
 	}
 	err := json.Unmarshal(metadata, &fields)
 	d := fields.Record
-	// An application's own metadata may also have a field named "record".
+	// Require every field and the resource's prefix, because an application's own metadata may also have a field named
+	// "record".
 	if err != nil || d.Label == "" || d.Purpose == "" || d.Removal == "" || !strings.HasPrefix(resource, d.Job+"/.") {
 		return Description{}, false
 	}

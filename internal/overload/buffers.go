@@ -55,7 +55,8 @@ func (b *buffers) reserve(cancelled <-chan struct{}, c *conn, n int64) (*Reserva
 	if b.tryGrant(r) {
 		return r, nil
 	}
-	// Newest first, because the oldest are the likeliest to have stalled or given up.
+	// Among waiters of equal size, the newest goes first, because the oldest are the likeliest to have stalled or given
+	// up.
 	r.decided = make(chan struct{})
 	at, _ := slices.BinarySearchFunc(b.waiters, r.size, func(w *Reservation, size int64) int {
 		return cmp.Compare(w.size, size)

@@ -18,8 +18,8 @@ const (
 	// many times larger than their text.
 	freeHeaderBytes = 8 << 10
 	headerCost      = 512 << 10
-	// progressBytes is how much a transfer must advance for its stalls so far to be forgiven. Sending a byte now and
-	// then does not keep a connection safe.
+	// progressBytes is how much a transfer must advance for its stalled time to be reset. A client therefore cannot
+	// avoid eviction by sending a byte now and then.
 	progressBytes = 64 << 10
 	// halfClosedSilence is how long a client may send nothing after the server has closed its own side.
 	halfClosedSilence = 5 * time.Second
@@ -49,7 +49,8 @@ type conn struct {
 	evicted, timedOut atomic.Bool
 	halfClosed        atomic.Bool
 	executing         atomic.Bool // a request of a [Socket] is being executed
-	// A deadline that has passed when it is set is how the server interrupts a transfer. The client was not too slow.
+	// readInterrupted and writeInterrupted mean that the server has interrupted a transfer, by setting a deadline in
+	// the past. The resulting timeout is not reported as a slow client.
 	readInterrupted, writeInterrupted atomic.Bool
 }
 
@@ -63,7 +64,7 @@ func newConn(accepted net.Conn, l *Limiter) *conn {
 		c.socket = wrapper.NetConn()
 	}
 	if tcp, ok := c.socket.(*net.TCPConn); ok && l.socketBuffer > 0 {
-		// On failure the kernel's sizes remain, which is no reason to refuse a client.
+		// Ignore errors: the socket then keeps the kernel's default buffer sizes.
 		_ = tcp.SetReadBuffer(l.socketBuffer)
 		_ = tcp.SetWriteBuffer(l.socketBuffer)
 	}
@@ -121,7 +122,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	if header && c.moved.Load() >= freeHeaderBytes && c.header.Load() == nil {
 		reservation, err := c.limiter.buffers.reserve(nil, c, headerCost)
 		if err != nil {
-			c.abort() // there is no request to respond to yet
+			c.abort() // close without a response, because the request's headers are incomplete
 			return 0, err
 		}
 		c.header.Store(reservation)
@@ -150,9 +151,10 @@ func (c *conn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Write counts a large p against the budget, which it may exceed because the memory is already in use.
+// Write writes p, and counts a large p against the memory budget. It does so even if that exceeds the budget, because
+// the memory is already in use.
 func (c *conn) Write(p []byte) (written int, err error) {
-	if bytes.HasPrefix(p, []byte("HTTP/1.1 431 ")) { // net/http sends this without calling a handler
+	if bytes.HasPrefix(p, []byte("HTTP/1.1 431 ")) { // count this response here, because net/http sends it without calling a handler
 		c.limiter.Reached(HeaderSize, "a request's headers are too large", "client", c.RemoteAddr().String())
 	}
 	if len(p) > FreeBytes {
@@ -210,7 +212,7 @@ func (c *conn) evict() bool {
 // abort closes the connection without blocking.
 func (c *conn) abort() {
 	if tcp, ok := c.socket.(*net.TCPConn); ok && c.writing.Load() != 0 {
-		_ = tcp.SetLinger(0) // or the kernel keeps the unread response
+		_ = tcp.SetLinger(0) // reset the connection, or the kernel would keep the unread response
 	}
 	_ = c.socket.Close()
 	c.limiter.conns.remove(c)
@@ -218,8 +220,8 @@ func (c *conn) abort() {
 
 // CloseWrite lets a tunnel pass on a half-close. Without it, httputil.ReverseProxy would end both directions.
 //
-// Reads then fail after a short silence. The other end has usually closed completely, and an idle client would keep the
-// tunnel's place for good.
+// Reads then fail after a short silence. The other end has usually closed completely, and an idle client would occupy
+// one of the limited connections forever.
 func (c *conn) CloseWrite() error {
 	half, ok := c.Conn.(interface{ CloseWrite() error })
 	if !ok {

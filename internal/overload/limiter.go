@@ -78,7 +78,8 @@ func New(c Config) *Limiter {
 		size: min(max(memory/16, 8<<20), 256<<20), reporter: l.reporter, held: map[*Reservation]struct{}{},
 		maxWait: maxBufferWait, grace: bufferGrace,
 	}
-	// A waiting request occupies a connection, and the kernel holds the start of its body.
+	// Limit the requests that wait for memory, because each occupies a connection, and the kernel buffers the start of
+	// its body.
 	l.buffers.maxWaiters = max(1, min(int(l.buffers.size/memoryPerConnection), c.Connections/16))
 	l.work = newWork(memory)
 	if memory <= 1<<30 {
@@ -100,7 +101,7 @@ func (l *Limiter) Serve(s *http.Server, listener net.Listener) error {
 	}
 	next := s.Handler
 	s.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if l.conns.crowded.Load() { // busy connections never stall, so they must take turns
+		if l.conns.crowded.Load() { // close after the response to make room, because busy connections are never evicted
 			w.Header().Set("Connection", "close")
 		}
 		next.ServeHTTP(w, r)

@@ -10,7 +10,7 @@ import (
 
 const (
 	// connectionGrace is how long a connection may stall before a new connection can evict it. It lets a distant client
-	// finish its handshake, and is short enough for a health check that waits for a place.
+	// finish its handshake, and is short enough for a health check that waits to be admitted.
 	connectionGrace = 250 * time.Millisecond
 	// pollInterval is how often stalled connections are looked for while something waits. Stalls are not signalled,
 	// which keeps locks out of reads and writes.

@@ -8,7 +8,8 @@ import (
 )
 
 // Socket is a connection that a handler has taken over, and that carries one request after another, each of at most
-// FreeBytes. Its reader runs all the time, so the Limiter cannot tell from a read that it waits for the client.
+// FreeBytes. A read is always in progress, even while a request executes, so the handler must call Begin and End to
+// tell the Limiter when the server is waiting for the client.
 type Socket struct {
 	conn   *conn
 	server *http.Server
@@ -22,8 +23,8 @@ func SocketIn(ctx context.Context) Socket {
 // Begin notes that a request has arrived. Until End, the connection is not evicted.
 func (s Socket) Begin() { s.conn.executing.Store(true) }
 
-// End notes that the request has been executed, and that the server waits for the client again. It reports whether
-// the connection must close after the response, because others wait for a place.
+// End notes that the request has been executed, and that the server waits for the client again. It reports whether the
+// connection must close after the response, because other connections are waiting to be admitted.
 func (s Socket) End() (crowded bool) {
 	c := s.conn
 	if since := c.reading.Load(); since != 0 {

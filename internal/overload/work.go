@@ -6,12 +6,13 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// smallRequest is the largest body that uses the lanes for small requests. The clients' batches of renewals fit.
+// smallRequest is the largest body, in bytes, that counts as a small request, for which memory is set aside. The
+// clients' batches of renewals fit.
 const smallRequest = 64 << 10
 
 // work is the budget for requests that have arrived and are being decoded or executed. No client can delay such
-// requests, so they wait their turn and none is refused. Small requests have two lanes of their own, one of them for
-// holders.
+// requests, so they wait their turn and none is refused. The budget is split into three lanes: for small requests that
+// only renew or release, for other small requests, and for large requests.
 type work struct{ holders, small, large lane }
 
 type lane struct {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// root is found at startup, because a test can change the working directory.
+// root is the top of the repository. It is found at startup, because a test can change the working directory.
 var root = func() string {
 	dir, _ := os.Getwd()
 	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {

@@ -39,5 +39,6 @@ func ByTier[T any](t testing.TB, quick, ci, slowest T) T {
 	return ci
 }
 
-// Partial records that a quick test leaves out a part that CI runs. CI repeats no other quick test that has passed.
+// Partial records that a quick test leaves out a part that CI runs. CI then runs the test again, which it does for no
+// other quick test that has passed.
 func Partial(t testing.TB) { t.Attr("tier", "partial") }

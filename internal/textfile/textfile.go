@@ -42,7 +42,7 @@ func Decode(data []byte) (text []byte, err error) {
 	data = bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n"))
 	data = bytes.ReplaceAll(data, []byte("\r"), []byte("\n"))
 	for line := range bytes.Lines(data) {
-		// PowerShell's >> appends UTF-16 to a UTF-8 file.
+		// Reject a NUL byte, which appears if PowerShell's >> has appended UTF-16 to a UTF-8 file.
 		if bytes.IndexByte(line, 0) >= 0 {
 			return nil, encodingError(text, "contains a NUL byte")
 		}

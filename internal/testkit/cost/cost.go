@@ -1,5 +1,4 @@
-// Package cost measures what a guard adds to a write, for the benchmarks of the
-// kits.
+// Package cost measures what a guard adds to a write, for the guards' benchmarks.
 package cost
 
 import (
