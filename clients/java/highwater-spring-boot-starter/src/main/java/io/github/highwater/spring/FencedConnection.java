@@ -117,21 +117,15 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
           return method.getName().equals("unwrap") ? this : true;
         }
       }
-      case "commit" -> {
-        checkLeases();
-        checkTables(presented);
-        claims.forEach(Claim::markPartlyCommitted);
-        transactionEnds();
-      }
+      case "commit" -> beforeCommit();
       case "rollback" -> {
         if (args == null) {
           transactionEnds();
         }
       }
       case "setAutoCommit" -> {
-        if ((Boolean) args[0]) {
-          claims.forEach(Claim::markPartlyCommitted);
-          transactionEnds();
+        if ((Boolean) args[0]) { // turning auto-commit on commits an open transaction
+          beforeCommit();
         }
       }
       case "setReadOnly" -> readOnly = (Boolean) args[0];
@@ -145,6 +139,14 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
       }
       throw e;
     }
+  }
+
+  /** Rolls back and throws if a presented lease is lost, or if its table has lost its triggers. */
+  private void beforeCommit() throws SQLException {
+    checkLeases();
+    checkTables(presented);
+    claims.forEach(Claim::markPartlyCommitted);
+    transactionEnds();
   }
 
   private void checkLeases() {

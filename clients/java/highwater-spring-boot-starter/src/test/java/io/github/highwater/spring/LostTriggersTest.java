@@ -47,7 +47,8 @@ class LostTriggersTest extends DatabaseFixture {
             assertThatThrownBy(() -> in("REQUIRED", status -> add(1)))
                 .hasStackTraceContaining(GONE);
             assertThatThrownBy(() -> add(2)).hasStackTraceContaining(GONE);
-            assertThatThrownBy(this::addInOwnTransaction).hasStackTraceContaining(GONE);
+            assertThatThrownBy(() -> addInOwnTransaction(true)).hasStackTraceContaining(GONE);
+            assertThatThrownBy(() -> addInOwnTransaction(false)).hasStackTraceContaining(GONE);
           } finally {
             for (String list : lists) {
               operator.update("DELETE FROM fence." + list + " WHERE table_name = 'gone'");
@@ -58,13 +59,16 @@ class LostTriggersTest extends DatabaseFixture {
     assertThat(amount()).isEqualTo(105);
   }
 
-  private void addInOwnTransaction() throws SQLException {
+  private void addInOwnTransaction(boolean callsCommit) throws SQLException {
     try (Connection connection = pool.getConnection();
         var update = connection.prepareStatement("UPDATE invoices SET amount = 0 WHERE id = ?")) {
       connection.setAutoCommit(false);
       update.setString(1, id);
       update.executeUpdate();
-      connection.commit();
+      if (callsCommit) {
+        connection.commit();
+      }
+      connection.setAutoCommit(true);
     }
   }
 }

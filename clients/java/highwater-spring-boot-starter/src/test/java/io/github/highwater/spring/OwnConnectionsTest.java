@@ -84,6 +84,18 @@ class OwnConnectionsTest extends DatabaseFixture {
   }
 
   @Test
+  void restoringAutoCommitCannotCommitAfterALoss() throws SQLException {
+    try (Connection connection = leases.call(lease, this::borrow)) {
+      connection.setAutoCommit(false);
+      leases.run(lease, () -> add(connection, 5));
+      client.expire(id);
+      assertThatThrownBy(() -> connection.setAutoCommit(true))
+          .isInstanceOf(LeaseLostException.class);
+    }
+    assertThat(amount()).isEqualTo(100);
+  }
+
+  @Test
   void connectionGetsATokenOnlyIfItIsBorrowedAndUsedUnderTheLease() throws SQLException {
     try (Connection before = borrow();
         Connection during = leases.call(lease, this::borrow)) {
