@@ -96,8 +96,9 @@ func (s *sim) newPodRun(request Request) *podRun {
 	return r
 }
 
-// ofMachines matches the words and files of highwater apply, which mean nothing on Kubernetes.
-var ofMachines = regexp.MustCompile(`service|--remove|--recover\b|--lost|--package|recovery\.json|ssh|by hand[^,]|the directory`)
+// ofMachines matches the words and files of highwater apply, which mean nothing on Kubernetes. The random
+// name of a worker pod can contain the letters "ssh", so only the whole word counts.
+var ofMachines = regexp.MustCompile(`service|--remove|--recover\b|--lost|--package|recovery\.json|\bssh\b|by hand[^,]|the directory`)
 
 func (r *podRun) recover() (o outcome) {
 	defer r.kill()
