@@ -31,7 +31,7 @@ func warnOfGrowth(out *streams, action, what string, from, to lease.Token) bool 
 	if !enlarges(from, to) {
 		return false
 	}
-	warn(out, fmt.Sprintf("%s makes %s %d digits long, for good\n"+
+	warn(out, fmt.Sprintf("%s permanently makes %s %d digits long\n"+
 		"hint: widen every column that stores them to 64 bits", action, what, len(to.String())))
 	return true
 }
@@ -67,7 +67,7 @@ func (f growthFlags) confirmGrowth(ctx context.Context, out *streams, action, wh
 	if !warnOfGrowth(out, action, what, from, to) || f.Yes {
 		return nil
 	}
-	return requireConsent(ctx, out, "Continue?", fmt.Sprintf("%s makes %s larger for good", action, what))
+	return requireConsent(ctx, out, "Continue?", fmt.Sprintf("%s permanently makes %s larger", action, what))
 }
 
 // agrees asks a question, and reports whether the reply on stdin is yes. An interrupt counts as no.

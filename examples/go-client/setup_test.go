@@ -48,7 +48,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// authority completes httpapi.Authority.
+// authority adds the method that a node lacks to implement httpapi.Authority.
 type authority struct{ *cluster.Node }
 
 func (authority) AddNode(context.Context, wire.AddNode) (string, error) {

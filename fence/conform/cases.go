@@ -110,7 +110,7 @@ func (r *run) races() {
 // invalidTokens presents numbers outside the range of tokens.
 func (r *run) invalidTokens() {
 	numbers := []int64{0, -1}
-	if !r.Owners { // a guard that accepted such a number would lock the user's resource for good
+	if !r.Owners { // a guard that accepted such a number would permanently lock the user's resource
 		numbers = append(numbers, int64(lease.MaxToken)+1, 1<<53, 1<<53+1, 1<<63-1)
 	}
 	for _, n := range numbers {

@@ -75,7 +75,7 @@ func (r *Run) probeGivenUp(ctx context.Context, justDialed bool) []string {
 // probe returns why a node may still run at its lost or abandoned address, or "". It also tries ssh, because a firewall
 // may hide the node's ports from the operator.
 func (r *Run) probe(ctx context.Context, g lostquorum.GivenUp, logIn func() (_ *machine, failure string)) string {
-	const problem = "%s is not lost, because %s: shut that machine down for good"
+	const problem = "%s is not lost, because %s: shut that machine down permanently"
 	const orStranger = ". If it is somebody else's, add --stranger %[1]s"
 	sshd := net.JoinHostPort(g.Host(), "22")
 	open, isNode := r.cluster.API.Responding(ctx, r.cluster.Access, []string{g.API, g.Cluster, sshd})

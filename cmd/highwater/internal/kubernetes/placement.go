@@ -20,7 +20,7 @@ func (k *Recovery) isUnscheduled(n *lostquorum.Node) bool {
 // adviceOnLostVolume returns the advice for a volume that cannot be mounted. It also names the other volumes that may be
 // lost, so that the user need not find each through another slow run.
 func (k *Recovery) adviceOnLostVolume(lost string) string {
-	advice := "If that volume is lost for good, delete its claim and its pod"
+	advice := "If that volume is permanently lost, delete its claim and its pod"
 	var others []string
 	for _, n := range k.facts.Where(k.isUnscheduled) {
 		if claim := kubectl.ClaimOf(n.ID); claim != lost && k.mountedOn[claim] == "" {

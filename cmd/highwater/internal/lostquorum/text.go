@@ -139,7 +139,7 @@ func (f *Facts) cautions() []string {
 	}
 	staysSmall := f.Source() == FromNothing && f.Founders != nil && f.Founders.HaveTokenFloor
 	if last < recovery.LargeToken && !staysSmall {
-		cautions = append(cautions, "if tokens are small, they and the sequences without an explicit start get 15 digits, for good")
+		cautions = append(cautions, "if tokens are small, they and the sequences without an explicit start permanently get 15 digits")
 	}
 	return cautions
 }

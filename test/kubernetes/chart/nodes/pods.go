@@ -26,7 +26,7 @@ func (c *Cluster) Repair(pod string) {
 	}
 }
 
-// LoseMachine halts the machine of the pod with this name for good, and returns the name of its Node.
+// LoseMachine permanently halts the machine of the pod with this name, and returns the name of its Node.
 func (c *Cluster) LoseMachine(pod string) (node string) {
 	for _, p := range c.Scheduled() {
 		if p.Name == pod {

@@ -24,7 +24,7 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * Seals the databases of the transaction managers, and of data sources without a {@link
  * DataSourceHook}, for one thread's work under one lease.
  *
- * <p>Threads that each hold a connection and wait for another can exhaust a pool for good. So a
+ * <p>Threads that each hold a connection and wait for another can deadlock on the pool. So a
  * thread that holds a connection seals on that connection. Where it cannot, it leaves the seal to
  * the {@link DataSourceHook}, which seals on the first connection that the work borrows.
  */
