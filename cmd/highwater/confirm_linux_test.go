@@ -11,7 +11,7 @@ import (
 
 func TestCommandsAskBeforeTheyEnlargeSmallNumbers(t *testing.T) {
 	t.Parallel()
-	const warning = "digits long"
+	const warning = "permanently makes"
 	n, at := startAlone(t)
 	// onTerminal runs a command that must warn, or else neither warn nor ask.
 	onTerminal := func(reply string, warns bool, wantCode int, args ...string) {

@@ -48,7 +48,7 @@ func TestFinishRecoveryRefusesBeforeItChangesAnything(t *testing.T) {
 	expect(t, exitDone, "Raise the floor to 100001", "finish-recovery", "--dry-run", "--yes", at)
 	expect(t, exitDone, "", "fence", "install", guard)
 	expect(t, exitDone, "", "fence", "raise", guard, "--to=3000000000")
-	expect(t, exitDone, "permanently makes tokens 10 digits long", "finish-recovery", "--dry-run", "--guard", guard, at)
+	expect(t, exitDone, "permanently makes tokens, and sequences without an explicit start, 10 digits long", "finish-recovery", "--dry-run", "--guard", guard, at)
 	expect(t, exitDone, "", "fence", "raise", guard, "--to=999000000000000")
 	expect(t, exitFailed, "far above", "finish-recovery", "--yes", "--guard", guard, at)
 
