@@ -1,4 +1,4 @@
-# One grouped pull request a month for each ecosystem. Python's lock files have their own commands, in their first lines.
+# One grouped pull request a month for each ecosystem. Python's lock files are updated by the commands in their first lines.
 version: 2
 updates:
   - package-ecosystem: gomod

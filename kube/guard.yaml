@@ -5,13 +5,14 @@
 #   sed -e s/GUARD_NAME/widgets/g -e s/CONTROLLER_NAMESPACE/widget-system/g -e s/CONTROLLER_ACCOUNT/widget-controller/g
 #
 # GUARD_NAME is the lock's Name. CONTROLLER_ACCOUNT is the controller's service account, in CONTROLLER_NAMESPACE.
-# The file is one List so that the policies can share the choice through YAML anchors.
+# The file is one List so that the policies can share the two lists through YAML anchors.
 apiVersion: v1
 kind: List
 items:
   # Compares the token with the object's own mark. The API server repeats this check if the object changes before
-  # the write commits. Errors deny: ignoring them would admit a stale write whenever a namespace lookup or a conversion
-  # webhook fails. So the policy has no parameter: a failure to load one would deny everyone's requests.
+  # the write commits. An error denies the request, because ignoring errors would admit a stale write whenever a namespace
+  # lookup or a conversion webhook fails. For that reason the policy has no parameter: a failure to load a parameter would
+  # deny every user's requests.
   - apiVersion: admissionregistration.k8s.io/v1
     kind: ValidatingAdmissionPolicy
     metadata: {name: "highwater.GUARD_NAME.object", labels: &labels {highwater/guard: "GUARD_NAME"}}
@@ -62,7 +63,7 @@ items:
         - expression: variables.mark.matches('^[0-9]{1,18}$')
           message: the annotation highwater/GUARD_NAME must be a fencing token of 1 to 18 digits; remove it
           reason: Forbidden
-        # A new leader tests the next policy with a dry run on the shared mark.
+        # A dry run on the shared mark always passes here, because a new leader uses it to test the policy "shared".
         - expression: variables.token >= int(variables.mark) || variables.shared && variables.dryRun
           messageExpression: >-
             (variables.token == 0 ? 'fence token required' : 'fence stale') +
@@ -81,7 +82,8 @@ items:
               variables.subresource == '' || variables.stamped)
           messageExpression: "'fence unsealed token=' + string(variables.token) + ' subresource=' + variables.subresource + ';'"
           reason: Forbidden
-        # Other policies may add labels and the like. Unlike the controller's, their changes are not in managedFields.
+        # On the shared mark's account, the controller may change only the mark. Other admission policies may add labels and
+        # the like: unlike the controller's changes, theirs leave managedFields as it was.
         - expression: >-
             !variables.shared ||
             object.?secrets == oldObject.?secrets &&
@@ -98,8 +100,9 @@ items:
     metadata: {name: "highwater.GUARD_NAME.object", labels: *labels}
     spec: {policyName: "highwater.GUARD_NAME.object", validationActions: [Deny]}
 
-  # Compares the token with the shared mark, as this API server has cached it. That covers creates, and objects that
-  # the leader has not written. Errors are ignored, because the parameter is loaded before the identity is matched.
+  # Compares the token with the shared mark, as this API server has cached it. This covers creates, and objects that
+  # the leader has not written. Errors are ignored, because the parameter is loaded before the user is matched, so an error
+  # would deny every user's requests.
   - apiVersion: admissionregistration.k8s.io/v1
     kind: ValidatingAdmissionPolicy
     metadata: {name: "highwater.GUARD_NAME.shared", labels: *labels}
@@ -131,7 +134,7 @@ items:
       validationActions: [Deny]
       paramRef: {namespace: "CONTROLLER_NAMESPACE", name: "highwater-GUARD_NAME", parameterNotFoundAction: Allow}
 
-  # Makes the token the mark of each object that the controller writes. The first policy checks the result.
+  # Makes the token the mark of each object that the controller writes. The policy "object" checks the result.
   - apiVersion: admissionregistration.k8s.io/v1
     kind: MutatingAdmissionPolicy
     metadata: {name: "highwater.GUARD_NAME.stamp", labels: *labels}
@@ -166,7 +169,7 @@ items:
     metadata: {name: "highwater-GUARD_NAME", namespace: "CONTROLLER_NAMESPACE", labels: *labels}
     automountServiceAccountToken: false
 
-  # The controller names its token by impersonating itself with one extra field, and in the shared mark.
+  # The controller presents its token by impersonating itself with one extra field. It also writes the token to the shared mark.
   - apiVersion: rbac.authorization.k8s.io/v1
     kind: Role
     metadata: {name: "highwater.GUARD_NAME", namespace: "CONTROLLER_NAMESPACE", labels: *labels}

@@ -7,7 +7,7 @@ metadata:
   name: fence-proxy
   labels: {app.kubernetes.io/name: fence-proxy}
 spec:
-  # No other pod could take over, and a proxy that cannot save marks still serves reads and metrics.
+  # Route to the pod even if it is not ready: no other pod could take over, and a proxy that cannot save marks still serves reads and metrics.
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: fence-proxy}
   ports:
@@ -21,7 +21,7 @@ metadata:
   labels: {app.kubernetes.io/name: fence-proxy}
 spec:
   serviceName: fence-proxy
-  # Never more: proxies share neither their marks nor their requests in flight.
+  # Never more than 1: proxies share neither their marks nor their requests in flight.
   replicas: 1
   selector:
     matchLabels: {app.kubernetes.io/name: fence-proxy}
@@ -69,7 +69,7 @@ spec:
           readinessProbe:
             httpGet: {path: /.highwater/fence/ready, port: http}
             periodSeconds: 2
-          # Not the path above, because a restart does not help a full disk.
+          # Not the readiness path, which fails on a full disk, where a restart would not help.
           livenessProbe:
             httpGet: {path: /.highwater/fence/metrics, port: http}
             periodSeconds: 10

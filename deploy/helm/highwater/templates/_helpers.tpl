@@ -3,7 +3,7 @@ helm upgrade --reuse-values reads the values that Helm has stored, with the defa
 installed. Any value that deploy/helm/test/first-values.yaml lacks can therefore be missing.
 */}}
 
-{{/* The length leaves room for the CronJobs' suffixes. */}}
+{{/* The prefix of the objects' names. Its length limit leaves room for the CronJobs' suffixes. */}}
 {{- define "highwater.name" -}}
 {{- $name := .Values.fullnameOverride | default .Release.Name -}}
 {{- if not (regexMatch "^[a-z]([-a-z0-9]{0,33}[a-z0-9])?$" $name) -}}
@@ -16,7 +16,7 @@ installed. Any value that deploy/helm/test/first-values.yaml lacks can therefore
 {{ include "highwater.name" . }}-nodes.{{ .Release.Namespace }}.svc
 {{- end }}
 
-{{/* A name that the certificate's wildcard covers, and that each node's hosts file gives to loopback. It needs no DNS. */}}
+{{/* A host name that the certificate's wildcard covers. Each pod's hosts file maps it to loopback, so it needs no DNS. */}}
 {{- define "highwater.localName" -}}
 local.{{ include "highwater.domain" . }}
 {{- end }}
@@ -49,7 +49,7 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/component: node
 {{- end }}
 
-{{/* Takes labels, annotations or the like. They must be strings, but --set and YAML turn false and 8400 into other types. */}}
+{{/* Converts the values of labels or annotations to strings, because --set and YAML turn false and 8400 into other types. */}}
 {{- define "highwater.strings" -}}
 {{- $strings := dict -}}
 {{- range $key, $value := . -}}
@@ -60,7 +60,7 @@ app.kubernetes.io/component: node
 {{- toJson $strings -}}
 {{- end }}
 
-{{/* The chart's own labels win, so that no Service selects a Job's pod. */}}
+{{/* The chart's labels override the user's, so that no Service selects a Job's pod. */}}
 {{- define "highwater.jobPodMetadata" -}}
 {{- $own := set (include "highwater.labels" . | fromYaml) "app.kubernetes.io/component" "job" -}}
 labels: {{ include "highwater.strings" (merge $own (.Values.jobPodLabels | default dict)) }}
@@ -111,7 +111,7 @@ tolerations: {{ toJson .Values.tolerations }}
 {{- if hasKey .Values "podSecurityContext" }}
 {{- $context := dict }}
 {{- range $field, $value := .Values.podSecurityContext }}
-{{- /* --reuse-values can keep a null, which would look like a change of the pod template. */}}
+{{- /* Drop null fields. --reuse-values can keep one, which would look like a change of the pod template. */}}
 {{- if not (kindIs "invalid" $value) }}{{ $_ := set $context $field $value }}{{ end }}
 {{- end }}
 securityContext: {{ toJson $context }}

@@ -1,7 +1,8 @@
 #!/bin/bash
 # Usage: copy.sh [FILE SHA256]... Installs the files in the archive on stdin, unless a given file has another checksum.
 #
-# The archive has two records. The first accepts both the old and the new files, so an interruption is not taken for an edit.
+# The archive also has two versions of .applied, the list of checksums by which a later run detects edits. .during accepts
+# both the old and the new files, so that an interrupted copy is not taken for an edit. .after accepts only the new files.
 while [ $# -gt 0 ]; do
   if [ "$(sha256sum < "$CONF/$1")" != "$2  -" ]; then
     echo "$CONF/$1 was edited while this command ran" >&2
@@ -10,9 +11,9 @@ while [ $# -gt 0 ]; do
   shift 2
 done
 
-mkdir -p "$CONF" # an operator erases it after a removal
+mkdir -p "$CONF" # an operator may have erased the directory after removing the node
 user=$(node_user)
-# let_node_enter DIRECTORY gives the node a directory that is closed to it. That opens it to no other user.
+# let_node_enter DIRECTORY makes the node's user the owner of a directory that it cannot enter. No other user gains access.
 let_node_enter() {
   setpriv --reuid "$user" --regid "$(id -g "$user")" --init-groups test -x "$1" || { chown "$user" "$1" && chmod u+rx "$1"; }
 }

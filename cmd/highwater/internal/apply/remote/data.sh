@@ -12,7 +12,7 @@ case $action in
     [ -e "$directory" ] || install -d -m 700 -o "$(node_user)" "$directory"
     "$binary" recover --pause --yes --json --data-dir "$directory" --from-backup "$WORK/in" "$@"
     ;;
-  set-aside) # every release ignores lost+found, and a mount point cannot be renamed
+  set-aside) # moves the files into lost+found, which every release ignores, because a mount point cannot be renamed
     [ -e "$directory" ] && [ -n "$(ls -A -I lost+found "$directory")" ] || exit 0
     [ -e "$directory/lost+found" ] || mkdir -m 700 "$directory/lost+found"
     target=$(mktemp -d "$directory/lost+found/highwater-$(date -u +%Y%m%dT%H%M%SZ).XXX")

@@ -4,8 +4,8 @@ has_data() {
   if highwater has-data -- "$1" 2> /dev/null; then
     return
   fi
-  # The machine may have no binary that can say until the run installs one. So read the directory's format: a node
-  # that only waits to join has files too, but its log-end is empty. Without a log-end, any file counts.
+  # Until highwater apply installs the package, the machine may have no binary with the command has-data, so look at the
+  # files. A node that only waits to join has files too, but its file log-end is empty. Without log-end, any file counts as data.
   if [ ! -e "$1" ]; then
     echo false
   elif [ -e "$1/log-end" ]; then

@@ -6,8 +6,8 @@ if ! flock -w 5 9; then
 fi
 printf '%s\n' "$1" > "$LOCK"
 
-# A power cut leaves a run's temporary files behind, and they include keys. A live session has locked its directory by
-# the time that it has a step.
+# Delete the temporary files that a power cut has left of earlier runs, because they include private keys. A session that
+# is still running locks its directory before it writes any file there, so a directory with files and no lock is abandoned.
 for directory in {"${WORK%/*}","${PACKAGE%/*}"}/highwater-apply.*; do
   owner=${WORK%/*}/${directory##*/}
   if [ -O "$directory" ] && [ ! -L "$directory" ] && [ -n "$(ls -A "$directory")" ]; then

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Runs the other scripts, as they arrive on stdin. The braces make bash read all of this one first.
+# Runs the other scripts, as they arrive on stdin. The braces make bash read this whole script first.
 #
 # A request is the line "SIZE SCRIPT :ARGUMENT...", in base64 except for SIZE, and then SIZE bytes of input.
 # The response is the line "TAG CODE :STDOUT :STDERR". A step runs only once it has arrived in full, and then to its end.
@@ -11,7 +11,7 @@
   umask 022
   cd / || exit
   read -r tag
-  # A terminal alters binary data. It also merges stderr into stdout, so this refusal must be a response.
+  # Refuse a terminal, which alters binary data. A terminal also merges stderr into stdout, so the refusal is sent as a response.
   if [ -t 0 ]; then
     printf '\n%s 1 : :\n' "$tag"
     exit 1
@@ -26,7 +26,7 @@
   trap 'rm -rf "$WORK" "$PACKAGE"' EXIT
   exec 8< "$WORK" # this lock tells lock.sh that the directory is in use
   flock 8
-  # node_user prints the service's user, which a drop-in can change. It is root until the package has created that.
+  # node_user prints the service's user, which a drop-in can change. It prints root until the package has created that user.
   # shellcheck disable=SC2317 # the steps call it
   node_user() {
     local name
@@ -34,14 +34,14 @@
     id -un -- "${name:-highwater}" 2> /dev/null || echo root
   }
   export -f node_user
-  # The steps inherit this descriptor, so the lock lasts until both the connection and its last step have ended.
+  # lock.sh locks this descriptor. The steps inherit it, so the lock lasts until both the connection and its last step have ended.
   exec 9>> "$LOCK"
 
   printf '\n%s 0 : :\n' "$tag"
   silence=50 part=262144
   while read -r -t $silence -a request; do
     [ "${#request[@]}" != 0 ] || continue
-    for ((left = request[0]; left > 0; left -= part)); do # in parts, so that a slow upload outlasts a stalled one
+    for ((left = request[0]; left > 0; left -= part)); do # each part has its own timeout, so a slow upload can finish
       timeout $silence head -c $((left < part ? left : part)) || exit
     done > "$WORK/in"
     [ "$(stat -c %s "$WORK/in")" = "${request[0]}" ] || exit
