@@ -45,9 +45,9 @@ func (c *Client) authorization() string {
 	return *header
 }
 
-// denial handles the error of a request that follows a grant to confirm it. If err refuses the API key, denial returns
+// apiKeyRefusal handles the error of a request that follows a grant to confirm it. If err refuses the API key, apiKeyRefusal returns
 // err with its outcome set to unknown, because the lease may last until it expires. Otherwise it returns nil.
-func denial(err error) error {
+func apiKeyRefusal(err error) error {
 	e, ok := errors.AsType[*lease.Error](err)
 	if !ok || e.Code != lease.CodeUnauthenticated && e.Code != lease.CodeForbidden {
 		return nil
@@ -56,9 +56,9 @@ func denial(err error) error {
 	return err
 }
 
-// reconsider returns f, adjusted if it is a 401 for an API key from a file. The file may have been replaced, so the
+// reloadKeyAfter401 returns f, adjusted if it is a 401 for an API key from a file. The file may have been replaced, so the
 // request can be retried, and the next attempt reads the file again.
-func (c *Client) reconsider(f *failure) *failure {
+func (c *Client) reloadKeyAfter401(f *failure) *failure {
 	if c.keyFile != nil && f.err.Code == lease.CodeUnauthenticated {
 		c.keyFile.Expire()
 		f.outcome = policy.KeyRefused

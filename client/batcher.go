@@ -48,16 +48,16 @@ type batcher struct {
 type batch struct {
 	ctx    context.Context // ends when no caller is left
 	cancel context.CancelFunc
-	turn   *time.Timer   // fires when the batch must stop waiting for the previous request
+	flush  *time.Timer   // fires when the batch must stop waiting for the previous request
 	done   chan struct{} // closed when the calls have their results
 	split  bool          // set before done closes: nothing was applied, and each call must be sent alone
 
 	// Guarded by batcher.mu.
-	due     time.Duration // when turn fires, on the client's clock
+	due     time.Duration // when flush fires, on the client's clock
 	calls   []*call
 	size    int  // the total size of the encoded calls, in bytes
 	callers int  // how many callers are still waiting
-	sealed  bool // the list of calls is final, and may have been sent
+	closed  bool // the list of calls is final, and may have been sent
 }
 
 // call is one operation in a batch.
@@ -65,7 +65,7 @@ type call struct {
 	ctx       context.Context
 	operation lease.Operation
 	encoded   []byte
-	left      atomic.Bool // the caller will not read the result
+	abandoned atomic.Bool // the caller will not read the result
 
 	// A call that succeeded has value, and in sent the start time of the attempt. A call that failed has err.
 	value *lease.OperationResult
@@ -117,7 +117,7 @@ func (c *Client) submit(ctx context.Context, q *batcher, o lease.Operation, alon
 		}
 		return one.result()
 	case <-ctx.Done():
-		if o.Acquire != nil && q.isSealed(b) {
+		if o.Acquire != nil && q.isClosed(b) {
 			return result{}, withdrawByDeadline(ctx, func(ctx context.Context) error {
 				return c.withdrawBatched(ctx, q, b, one)
 			})
@@ -161,20 +161,20 @@ func (q *batcher) join(c *Client, one *call) *batch {
 	defer q.mu.Unlock()
 	b := q.open
 	if b != nil && b.size+size > maxBatchBytes {
-		b.turn.Reset(0)
+		b.flush.Reset(0)
 		b = nil
 		if delay == minQueueDelay {
 			q.previous = nil // do not wait: the new batch can then share a log entry with the full batch
 		}
 	}
 	if b == nil {
-		b = &batch{turn: time.NewTimer(delay), due: now + delay, done: make(chan struct{})}
+		b = &batch{flush: time.NewTimer(delay), due: now + delay, done: make(chan struct{})}
 		b.ctx, b.cancel = context.WithCancel(context.Background())
 		q.open = b
 		go q.run(c, b, q.previous)
 	} else if now+delay < b.due {
 		b.due = now + delay
-		b.turn.Reset(delay)
+		b.flush.Reset(delay)
 	}
 	b.calls = append(b.calls, one)
 	b.size += size
@@ -187,8 +187,8 @@ func (q *batcher) leave(b *batch, one *call) *lease.Error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	b.callers--
-	one.left.Store(true)
-	if !b.sealed {
+	one.abandoned.Store(true)
+	if !b.closed {
 		b.calls = slices.DeleteFunc(b.calls, func(other *call) bool { return other == one })
 	} else if b.callers == 0 {
 		b.cancel()
@@ -199,10 +199,10 @@ func (q *batcher) leave(b *batch, one *call) *lease.Error {
 	return notApplied("request not sent").err
 }
 
-func (q *batcher) isSealed(b *batch) bool {
+func (q *batcher) isClosed(b *batch) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return b.sealed
+	return b.closed
 }
 
 // run sends a batch when its turn comes.
@@ -212,19 +212,19 @@ func (q *batcher) run(c *Client, b *batch, previous <-chan struct{}) {
 	if previous != nil {
 		select {
 		case <-previous:
-		case <-b.turn.C:
+		case <-b.flush.C:
 		}
 	}
 	// A response wakes many callers at once. Yield until the batch stops growing, so that their next calls can join it.
-	for size := 0; !q.sealUnlessGrown(b, &size); {
+	for size := 0; !q.closeUnlessGrown(b, &size); {
 		runtime.Gosched()
 	}
 	b.split = len(b.calls) < 2 || !c.sendCalls(b.ctx, b.calls)
 }
 
-// sealUnlessGrown closes b to further calls and returns true, unless b has grown beyond *size. In that case it stores
+// closeUnlessGrown closes b to further calls and returns true, unless b has grown beyond *size. In that case it stores
 // the new size in *size.
-func (q *batcher) sealUnlessGrown(b *batch, size *int) bool {
+func (q *batcher) closeUnlessGrown(b *batch, size *int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if b.size > *size {
@@ -234,6 +234,6 @@ func (q *batcher) sealUnlessGrown(b *batch, size *int) bool {
 	if q.open == b {
 		q.open = nil
 	}
-	b.sealed, q.previous = true, b.done
+	b.closed, q.previous = true, b.done
 	return true
 }

@@ -92,12 +92,12 @@ func (c *Client) sendCalls(ctx context.Context, calls []*call) bool {
 	}
 	for i, one := range calls {
 		switch refusal := got.value[i].Err; {
-		case refusal == nil && one.operation.Acquire != nil && one.left.Load():
+		case refusal == nil && one.operation.Acquire != nil && one.abandoned.Load():
 			go c.discard(got.value[i].Lease) // the response came too late for withdrawBatched
 		case refusal == nil:
 			one.value, one.sent = &got.value[i], got.sent
-		case retried && !settles(refusal, r, -c.clock.until(began)):
-			one.err = unsettled(refusal)
+		case retried && !provesNotApplied(refusal, r, -c.clock.until(began)):
+			one.err = outcomeUnknown(refusal)
 		default:
 			one.err = refusal
 		}
@@ -105,9 +105,9 @@ func (c *Client) sendCalls(ctx context.Context, calls []*call) bool {
 	return true
 }
 
-// settles reports whether the refusal of an operation proves that no earlier attempt of its batch r applied the
+// provesNotApplied reports whether the refusal of an operation proves that no earlier attempt of its batch r applied the
 // operation either. age is the time since the first attempt.
-func settles(refusal *lease.Error, r request, age time.Duration) bool {
+func provesNotApplied(refusal *lease.Error, r request, age time.Duration) bool {
 	if r.key == "" {
 		return decidedByState[refusal.Code]
 	}

@@ -76,8 +76,8 @@ func checkAcquired(l lease.Lease, name string, limit int) (lease.Lease, error) {
 	return checkLease(l, l.Resource, 0)
 }
 
-// decodeGrant reads the lease on several resources.
-func decodeGrant(resources []string) decoder[lease.Lease] {
+// decodeMultiLease reads the lease on several resources.
+func decodeMultiLease(resources []string) decoder[lease.Lease] {
 	return func(body []byte) (lease.Lease, error) {
 		response, err := decode[wire.Grant](body)
 		if err != nil {

@@ -24,7 +24,7 @@ func (c *Client) HoldBatches() {
 }
 
 // LimitWaits lets c have only n waits at the cluster.
-func (c *Client) LimitWaits(n int) { c.room.places = n }
+func (c *Client) LimitWaits(n int) { c.room.capacity = n }
 
 // RunInline makes c schedule attempts on a custom transport as it does on the default one.
 func (c *Client) RunInline() { c.inline = true }

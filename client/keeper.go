@@ -60,7 +60,7 @@ func (k *keeper) renewLateGrant() error {
 			k.expiry, k.lastErr = expiry, nil
 			return nil
 		}
-		if denied := denial(err); denied != nil {
+		if denied := apiKeyRefusal(err); denied != nil {
 			return denied
 		}
 		k.record(expiry, err)

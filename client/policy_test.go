@@ -87,7 +87,7 @@ func TestResponsesAreClassifiedLikeTheVectors(t *testing.T) {
 		for field, value := range want.Headers {
 			resp.Header.Set(field, value)
 		}
-		if got := c.reconsider(batchRequest.refused(resp)).forPolicy(); got != want.failure() {
+		if got := c.reloadKeyAfter401(batchRequest.refused(resp)).forPolicy(); got != want.failure() {
 			t.Errorf("%s: got %+v, want %+v", name, got, want.failure())
 		}
 	}

@@ -35,7 +35,7 @@ func (c *Client) replaceOrWait(ctx context.Context, r lease.AcquireRequest, acqu
 	if r.Wait == 0 || !errors.Is(err, lease.ErrLeaseHeld) {
 		return got, err
 	}
-	return c.waitInTurn(ctx, r, acquire)
+	return c.acquireWhenAdmitted(ctx, r, acquire)
 }
 
 // explainRefusal turns a lease-held error into a bad request, if the minimum hold that blocks the resource is that of

@@ -73,8 +73,8 @@ func (a *retrier[T]) attempt(ctx context.Context, at policy.Attempt) attempted[T
 	return attempted[T]{at, value, failed}
 }
 
-// attemptInTurn is attempt within a turn of the pacer. t is nil for an attempt that is not paced.
-func (a *retrier[T]) attemptInTurn(ctx context.Context, at policy.Attempt, t *turn) attempted[T] {
+// attemptWithPermit is attempt within a permit of the pacer. t is nil for an attempt that is not paced.
+func (a *retrier[T]) attemptWithPermit(ctx context.Context, at policy.Attempt, t *permit) attempted[T] {
 	if t != nil {
 		var done func()
 		ctx, done = t.use(ctx)
@@ -129,7 +129,7 @@ func (a *retrier[T]) run(first <-chan attempted[T]) (T, error) {
 	results, returned := make(chan attempted[T]), make(chan struct{})
 	defer close(returned)
 	granted, started := false, first != nil
-	var next *turn // the turn of the attempt that is due, if the request is paced
+	var next *permit // the permit of the attempt that is due, if the request is paced
 	defer func() {
 		next.end()
 		if !granted {
@@ -153,19 +153,19 @@ func (a *retrier[T]) run(first <-chan attempted[T]) (T, error) {
 		} else if next == nil && a.request.paced() {
 			next = a.client.pacer.join(started || a.request.urgent)
 			continue
-		} else if next != nil && !next.hasCome() {
+		} else if next != nil && !next.isGranted() {
 			// Wait for the pacer only until RetryFor has passed. While connections hang, other waiting acquires can
-			// occupy every turn indefinitely.
+			// occupy every permit indefinitely.
 			ready, tooLate = next.ready, time.After(a.call.RetryFor-(a.client.now()-a.began))
 		} else if len(first) == 0 && (!started || closed == nil || !a.client.closed()) {
 			if at, ok := a.start(); ok {
-				turn := next
+				own := next
 				started, next = true, nil
 				a.running.Go(func() {
 					ctx, cancel := context.WithTimeout(a.alive, a.client.attemptTimeout(a.request, at.Sent-a.began))
 					defer cancel()
 					select {
-					case results <- a.attemptInTurn(ctx, at, turn):
+					case results <- a.attemptWithPermit(ctx, at, own):
 					case <-returned:
 					}
 				})
@@ -226,9 +226,9 @@ func (a *retrier[T]) linger() {
 	}()
 }
 
-// unsettled returns an outcome-unknown error that includes last, the request's last error. It is for a request with an
+// outcomeUnknown returns an outcome-unknown error that includes last, the request's last error. It is for a request with an
 // earlier attempt that may have been applied.
-func unsettled(last *lease.Error) *lease.Error {
+func outcomeUnknown(last *lease.Error) *lease.Error {
 	if last.Code == lease.CodeOutcomeUnknown {
 		return last
 	}

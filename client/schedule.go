@@ -86,7 +86,7 @@ func (s *schedule) update() time.Duration {
 	// could still meet.
 	s.call.Timeout = policy.Never
 	for _, one := range s.request.callers {
-		if due, ok := one.ctx.Deadline(); ok && !one.left.Load() {
+		if due, ok := one.ctx.Deadline(); ok && !one.abandoned.Load() {
 			end := due.Sub(s.client.created)
 			if timeout := end - s.began; end-now > policy.MinDelay && (s.request.patience == 0 || end-now > timeout/2) {
 				s.call.Timeout = min(s.call.Timeout, timeout)
@@ -154,7 +154,7 @@ func (s *schedule) giveUp() *lease.Error {
 	case s.call.Refused():
 		s.best.err.Applied = lease.AppliedUnknown
 	default:
-		return unsettled(s.best.err)
+		return outcomeUnknown(s.best.err)
 	}
 	return s.best.err
 }

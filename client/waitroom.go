@@ -16,11 +16,11 @@ const maxWaitsPerName = 32
 // waitRoom limits how many of the client's waiting acquires ("waits") are sent to the cluster at once. The others wait
 // here, in order of arrival for each resource name.
 type waitRoom struct {
-	mu     sync.Mutex
-	places int // how many waits may be at the cluster, for all names together
-	taken  int
-	lines  map[lineKey]*line
-	turns  list.List // of *line: the lines whose first wait can be sent once a place is free, in that order
+	mu       sync.Mutex
+	capacity int // how many waits may be at the cluster, for all names together
+	admitted int
+	lines    map[lineKey]*line
+	eligible list.List // of *line: the lines whose first wait can be sent once a place is free, in that order
 }
 
 // lineKey identifies the waits that compete for the same resources.
@@ -34,7 +34,7 @@ type line struct {
 	key      lineKey
 	admitted int
 	waiting  list.List     // of *ticket
-	turn     *list.Element // in waitRoom.turns, or nil
+	eligible *list.Element // in waitRoom.eligible, or nil
 }
 
 // ticket represents one waiting acquire in the waitRoom.
@@ -45,10 +45,10 @@ type ticket struct {
 }
 
 // resize sets the number of places. Additional places are given out when a wait next enters or leaves.
-func (w *waitRoom) resize(places int) {
+func (w *waitRoom) resize(capacity int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.places = places
+	w.capacity = capacity
 }
 
 // enter adds a wait to the end of its line. The caller must call leave.
@@ -78,7 +78,7 @@ func (w *waitRoom) status(t *ticket) (admitted bool, pollAfter time.Duration) {
 	default:
 	}
 	if t.waiting != nil && t.line.admitted == 0 && t.line.waiting.Front() == t.waiting {
-		return false, refreshInterval(w.turns.Len())
+		return false, refreshInterval(w.eligible.Len())
 	}
 	return t.waiting == nil, 0
 }
@@ -92,7 +92,7 @@ func (w *waitRoom) leave(t *ticket) {
 		l.waiting.Remove(t.waiting)
 	} else {
 		l.admitted--
-		w.taken--
+		w.admitted--
 	}
 	w.update(l)
 	switch first := l.waiting.Front(); {
@@ -105,29 +105,29 @@ func (w *waitRoom) leave(t *ticket) {
 
 // update admits waits, from each line in turn, for as long as places are free. Call it after each change to l.
 func (w *waitRoom) update(l *line) {
-	w.updateTurn(l)
-	for w.taken < w.places && w.turns.Len() > 0 {
-		next := w.turns.Front().Value.(*line)
+	w.updateEligible(l)
+	for w.admitted < w.capacity && w.eligible.Len() > 0 {
+		next := w.eligible.Front().Value.(*line)
 		t := next.waiting.Remove(next.waiting.Front()).(*ticket)
 		t.waiting = nil
 		t.notify()
 		next.admitted++
-		w.taken++
-		w.turns.MoveToBack(next.turn)
-		w.updateTurn(next)
+		w.admitted++
+		w.eligible.MoveToBack(next.eligible)
+		w.updateEligible(next)
 	}
 }
 
-func (w *waitRoom) updateTurn(l *line) {
+func (w *waitRoom) updateEligible(l *line) {
 	// A quarter of the places is reserved for lines that have no wait at the cluster yet. Otherwise a few long lines
 	// would leave all others to poll.
-	mayGrow := l.admitted < maxWaitsPerName && 4*w.taken < 3*w.places
+	mayGrow := l.admitted < maxWaitsPerName && 4*w.admitted < 3*w.capacity
 	switch wanted := l.waiting.Len() > 0 && (mayGrow || l.admitted == 0); {
-	case wanted && l.turn == nil:
-		l.turn = w.turns.PushBack(l)
-	case !wanted && l.turn != nil:
-		w.turns.Remove(l.turn)
-		l.turn = nil
+	case wanted && l.eligible == nil:
+		l.eligible = w.eligible.PushBack(l)
+	case !wanted && l.eligible != nil:
+		w.eligible.Remove(l.eligible)
+		l.eligible = nil
 	}
 }
 

@@ -16,7 +16,7 @@ const withdrawTimeout = 3 * time.Second
 func (c *Client) withdraw(ctx context.Context, r lease.AcquireRequest) error {
 	r.Wait = 0
 	got, err := c.sendAcquire(ctx, r, nil, true)
-	return c.giveBack(ctx, got.value, err)
+	return c.releaseWithdrawn(ctx, got.value, err)
 }
 
 // withdrawBatched is withdraw for an acquire in a batch. Such an acquire cannot be repeated alone, so withdrawBatched
@@ -32,12 +32,12 @@ func (c *Client) withdrawBatched(ctx context.Context, q *batcher, b *batch, one 
 		return notApplied("the request was cancelled").err
 	}
 	got, err := one.result()
-	return c.giveBack(ctx, got.value.Lease, err)
+	return c.releaseWithdrawn(ctx, got.value.Lease, err)
 }
 
-// giveBack releases the grant of a withdrawn acquire, unless the acquire failed with err. It returns the acquire's
+// releaseWithdrawn releases the grant of a withdrawn acquire, unless the acquire failed with err. It returns the acquire's
 // final error.
-func (c *Client) giveBack(ctx context.Context, l lease.Lease, err error) error {
+func (c *Client) releaseWithdrawn(ctx context.Context, l lease.Lease, err error) error {
 	if err == nil {
 		err = c.Release(ctx, lease.ReleaseRequest{Resource: l.Resource, Token: l.Token})
 	}

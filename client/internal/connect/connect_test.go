@@ -94,7 +94,7 @@ func TestEveryAddressIsTried(t *testing.T) {
 		d := simulated(t.Context(), func(context.Context, string) ([]string, error) {
 			return []string{"drop-1", "good", "drop-2"}, nil
 		})
-		wantDial(t, d, "db", "good", 2*stagger)
+		wantDial(t, d, "db", "good", 2*nextAddressDelay)
 		wantDial(t, d, "db", "good", 0)
 	})
 }
@@ -105,7 +105,7 @@ func TestSlotReturnsToItsOwnAddress(t *testing.T) {
 			d := simulated(t.Context(), func(context.Context, string) ([]string, error) {
 				return []string{"drop", "good"}, nil
 			})
-			wantDial(t, d, "db", "good", stagger)
+			wantDial(t, d, "db", "good", nextAddressDelay)
 			synctest.Wait()
 			d.connect = func(_ context.Context, _, address string) (net.Conn, error) { return addressed{to: address}, nil }
 			end(d)

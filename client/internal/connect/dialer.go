@@ -19,8 +19,8 @@ const (
 	lookupTimeout = 30 * time.Second
 	// lookupGrace is how long a lookup may delay a connection if earlier addresses are known.
 	lookupGrace = 50 * time.Millisecond
-	// stagger is how long one address is tried alone before the next one is tried too.
-	stagger = 250 * time.Millisecond
+	// nextAddressDelay is how long one address is tried alone before the next one is tried too.
+	nextAddressDelay = 250 * time.Millisecond
 	// detourLife is how long a slot avoids an address that did not accept a connection.
 	detourLife = 5 * time.Second
 )
@@ -55,8 +55,8 @@ type host struct {
 // detour is a temporary change to the order in which a slot tries the addresses. It saves a burst of connections from
 // waiting for the same unresponsive address. It expires soon, because it makes two slots lead to one node.
 type detour struct {
-	outrun []string // addresses that were slower to connect than a later address, and are now tried last
-	ends   time.Time
+	demoted []string // addresses that were slower to connect than a later address, and are now tried last
+	ends    time.Time
 }
 
 // lookup is one query of the resolver. Concurrent connections share it.
@@ -162,7 +162,7 @@ func (d *Dialer) resolve(ctx context.Context, name string, slot int) ([]string, 
 	slices.Reverse(addresses)
 	if via := h.detours[slot]; time.Now().Before(via.ends) {
 		slices.SortStableFunc(addresses, func(a, b string) int {
-			return slices.Index(via.outrun, a) - slices.Index(via.outrun, b)
+			return slices.Index(via.demoted, a) - slices.Index(via.demoted, b)
 		})
 	}
 	return addresses, nil
@@ -249,7 +249,7 @@ func (d *Dialer) race(ctx context.Context, network string, addresses []string, p
 		if started < len(addresses) {
 			go try(started)
 			started++
-			next = time.After(stagger)
+			next = time.After(nextAddressDelay)
 		}
 		select {
 		case <-next:

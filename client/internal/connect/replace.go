@@ -56,7 +56,7 @@ func (p *Pool) replace(proceed chan struct{}) {
 		// A balancer may have picked a frozen node. If the TLS handshake is slow, allow another replacement to start,
 		// so that the balancer picks again.
 		defer time.AfterFunc(replaceGrace, allowNext).Stop()
-		conn, err = p.passTLS(*to, conn)
+		conn, err = p.verifyTLS(*to, conn)
 	}
 	if err == nil {
 		p.CloseIdleConnections()
@@ -66,10 +66,10 @@ func (p *Pool) replace(proceed chan struct{}) {
 	unblock()
 }
 
-// passTLS completes the TLS handshake on a new connection, and returns the connection for net/http to use. It fails,
+// verifyTLS completes the TLS handshake on a new connection, and returns the connection for net/http to use. It fails,
 // and closes the connection, unless the client and the endpoint still accept each other's certificates. The result is
 // nil without an error if the request that tested the certificates has left the connection unusable.
-func (p *Pool) passTLS(to hop, conn net.Conn) (_ net.Conn, err error) {
+func (p *Pool) verifyTLS(to hop, conn net.Conn) (_ net.Conn, err error) {
 	ctx, cancel := context.WithTimeout(p.dialer.life, 2*dialTimeout)
 	defer cancel()
 	t, endpoint := p.successor(), p.endpoint.Load()

@@ -19,8 +19,8 @@ const (
 	// fullBudget is the client's retry budget: how many retries and hedges of failed calls it takes before those of
 	// reads and writes are throttled. Each settled call adds one back.
 	fullBudget = 10
-	// memory is how long after its last update the measured latency is forgotten, or the retry budget is refilled.
-	memory = 30 * time.Second
+	// forgetAfter is how long after its last update the measured latency is forgotten, or the retry budget is refilled.
+	forgetAfter = 30 * time.Second
 	// probeInterval is how often a write is sent although the measured latency exceeds its deadline, to notice when the
 	// cluster is fast again.
 	probeInterval = 500 * time.Millisecond
@@ -126,10 +126,10 @@ func (c *Cluster) current(now time.Duration) health {
 }
 
 func (c *Cluster) forget(now time.Duration) {
-	if now-c.sampled >= memory {
+	if now-c.sampled >= forgetAfter {
 		c.health.latency, c.health.sustained, c.slowSince = 0, 0, Never
 	}
-	if now-c.charged >= memory {
+	if now-c.charged >= forgetAfter {
 		c.health.budget = fullBudget
 	}
 }
@@ -147,11 +147,11 @@ func (c *Cluster) wrote(now time.Duration, hopeless bool) {
 }
 
 // recheck reports whether the next call should hedge after the usual delay although the latency is high, because only
-// the preferred endpoint may be slow. It reports true once in each period of memory.
+// the preferred endpoint may be slow. It reports true once in each period of forgetAfter.
 func (c *Cluster) recheck(now time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	due := now-c.slowSince >= memory
+	due := now-c.slowSince >= forgetAfter
 	if due {
 		c.slowSince = now
 	}
