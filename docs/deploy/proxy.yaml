@@ -7,7 +7,8 @@ metadata:
   name: fence-proxy
   labels: {app.kubernetes.io/name: fence-proxy}
 spec:
-  # Route to the pod even if it is not ready: no other pod could take over, and a proxy that cannot save marks still serves reads and metrics.
+  # Route to the pod even if it is not ready: no other pod could take over, and a proxy that cannot save marks still
+  # serves reads and metrics.
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: fence-proxy}
   ports:
