@@ -12,7 +12,7 @@ import (
 
 // judge adds the violations to a summary or, if there are none, the reasons why the run is inconclusive.
 func (r *run) judge(s *Summary, load Load, records []Record) {
-	serving := max(0, r.Duration-r.orderedOutage(records))
+	serving := max(0, r.Duration-r.commandOutage(records))
 	rules := Rules{Least: load.least(serving), Late: 2 * time.Second, Availability: r.existing == nil || len(r.Tolerate) > 0}
 	found := append(Check(records, rules),
 		atLeast("handovers", s.Handovers, min(rules.Least[OpAcquire], int(serving/(10*time.Second))))...)
@@ -49,9 +49,9 @@ func atLeast(what string, have, least int) []Violation {
 	return []Violation{{Invariant: "least", Detail: fmt.Sprintf("%d %s, fewer than %d required", have, what, least)}}
 }
 
-// orderedOutage returns for how long the user's Commands kept the cluster from serving. It returns 0 if the cluster did
+// commandOutage returns for how long the user's Commands kept the cluster from serving. It returns 0 if the cluster did
 // not recover from the last fault.
-func (r *run) orderedOutage(records []Record) (sum time.Duration) {
+func (r *run) commandOutage(records []Record) (sum time.Duration) {
 	if len(r.Commands) == 0 || r.unrecovered {
 		return 0
 	}
@@ -92,14 +92,14 @@ func (r *run) missingFaults(s *Summary) []Violation {
 			injecting -= min(injecting, time.Duration(fault.RecoveryMS)*time.Millisecond)
 		}
 	}
-	mishaps := 0 // a run with all faults and workloads must lose some responses and delay some writers
+	minEffects := 0 // a run with all faults and workloads must lose some responses and delay some writers
 	if len(r.Endpoints)+len(r.Faults)+len(r.Workloads) == 0 && r.Clients >= 16 {
-		mishaps = int(r.Duration / (30 * time.Second))
+		minEffects = int(r.Duration / (30 * time.Second))
 	}
 	return slices.Concat(
 		atLeast("faults", done, min(len(r.selectedFaults()), 1+int(injecting/(20*time.Second)))),
-		atLeast("unknown outcomes", s.Unknown, mishaps),
-		atLeast("stale writes rejected", s.Fenced, mishaps),
+		atLeast("unknown outcomes", s.Unknown, minEffects),
+		atLeast("stale writes rejected", s.Fenced, minEffects),
 	)
 }
 

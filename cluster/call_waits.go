@@ -15,7 +15,7 @@ import (
 // waits tracks the queued acquires whose clients are connected to this node. Every node applies every entry, so this
 // node finds their results even if the leader's message about them is lost.
 type waits struct {
-	// unready tells the waiting requests that this node cannot serve. It is notified every claimInterval, once the node
+	// unready tells the waiting requests that this node cannot serve. It is notified every keepaliveInterval, once the node
 	// has been unready for unreadyRounds such intervals.
 	unready   task.Broadcast
 	draining  chan struct{} // closed by drain, to end all waits before the node stops

@@ -21,7 +21,7 @@ import (
 //
 // Every node keeps its own record of the others, because any of them may lead next, and a node that crashes again and
 // again would forget a record of itself. The records are not in the log, so priorities need no feature level, and a
-// restart loses them. A setback is a handover that fails, or a tenure that is shorter than provenTenure.
+// restart loses them. A setback is a handover that fails, or a tenure that is shorter than stableLeaderFactor.
 //
 // The leader writes before it hands over. Otherwise, in an idle cluster, a node with a slow disk would get leadership,
 // warn, lose it, and get it again once its warning had lapsed.
@@ -30,13 +30,13 @@ import (
 // back. The old leader could not enforce that, because an operator usually transfers leadership in order to stop it.
 
 const (
-	// probation is how long a voter must be fit to lead before priorities move leadership to it. It doubles after each
+	// waitingPeriod is how long a voter must be fit to lead before priorities move leadership to it. It doubles after each
 	// failed transfer to that voter, and each time that the voter leads only briefly.
-	probation = 10 * time.Second
+	waitingPeriod = 10 * time.Second
 	// The following times are multiples of probation, so that tests can shorten them together.
-	maxProbationFactor = 360 // the longest probation: an hour
-	provenTenure       = 60  // leading for ten minutes resets a node's probation to the shortest
-	operatorsChoice    = 60  // a leader that an operator chose stays for ten minutes
+	maxWaitingFactor   = 360 // the longest probation: an hour
+	stableLeaderFactor = 60  // leading for ten minutes resets a node's probation to the shortest
+	chosenLeaderFactor = 60  // a leader that an operator chose stays for ten minutes
 )
 
 // preference moves leadership to the voter with the highest Config.LeaderPriority.
@@ -58,10 +58,12 @@ type voterRecord struct {
 	run      string    // the run ID of the voter's process
 	fitSince time.Time // zero while the voter is not fit to lead
 	unfit    string    // why the voter is not fit to lead
-	setbacks int       // consecutive times that the voter led only briefly, or a transfer to it failed
+	failures int       // consecutive times that the voter led only briefly, or a transfer to it failed
 }
 
-func (p *preference) unit() time.Duration { return cmp.Or(p.node.cfg.hooks.probation, probation) }
+func (p *preference) unit() time.Duration {
+	return cmp.Or(p.node.cfg.hooks.waitingPeriod, waitingPeriod)
+}
 
 func (p *preference) noteChosen() { p.chosenAt.Store(time.Now()) }
 
@@ -117,9 +119,9 @@ func (p *preference) noteLeader(id raft.ServerID) {
 		return
 	}
 	if r, ok := p.records[p.leader]; ok {
-		r.setbacks++
-		if time.Since(p.ledSince) >= provenTenure*p.unit() {
-			r.setbacks = 0
+		r.failures++
+		if time.Since(p.ledSince) >= stableLeaderFactor*p.unit() {
+			r.failures = 0
 		}
 		r.fitSince = time.Time{}
 		p.records[p.leader] = r
@@ -176,17 +178,17 @@ func (p *preference) whyUnfit(id string, responding map[string]peer.Status) stri
 	return ""
 }
 
-// probationOf returns how long a voter must be fit to lead.
-func (p *preference) probationOf(r voterRecord) time.Duration {
-	return min(p.unit()<<min(r.setbacks, 16), maxProbationFactor*p.unit())
+// waitingPeriodOf returns how long a voter must be fit to lead.
+func (p *preference) waitingPeriodOf(r voterRecord) time.Duration {
+	return min(p.unit()<<min(r.failures, 16), maxWaitingFactor*p.unit())
 }
 
-// earnedPriority returns a voter's priority if the voter has been fit to lead for its whole probation, and otherwise 0.
-func (p *preference) earnedPriority(m member.Member) int {
+// effectivePriority returns a voter's priority if the voter has been fit to lead for its whole probation, and otherwise 0.
+func (p *preference) effectivePriority(m member.Member) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := p.records[m.ServerID()]
-	if r.fitSince.IsZero() || time.Since(r.fitSince) < p.probationOf(r) {
+	if r.fitSince.IsZero() || time.Since(r.fitSince) < p.waitingPeriodOf(r) {
 		return 0
 	}
 	return r.priority
@@ -228,13 +230,13 @@ func (p *preference) obstacle(r voterRecord) (w peer.Withheld) {
 			w = peer.Withheld{Reason: reason, Until: until}
 		}
 	}
-	period := fmt.Sprint("its waiting period is ", p.probationOf(r))
-	if r.setbacks > 0 {
+	period := fmt.Sprint("its waiting period is ", p.waitingPeriodOf(r))
+	if r.failures > 0 {
 		period += ", because it has led only briefly or a handover has failed"
 	}
-	waitFor(r.fitSince, p.probationOf(r), period)
+	waitFor(r.fitSince, p.waitingPeriodOf(r), period)
 	waitFor(p.ledSince, p.unit(), fmt.Sprint(p.node.cfg.NodeID, " has led for less than ", p.unit()))
-	waitFor(p.chosenAt.Load(), operatorsChoice*p.unit(), "an operator has made "+p.node.cfg.NodeID+" the leader")
+	waitFor(p.chosenAt.Load(), chosenLeaderFactor*p.unit(), "an operator has made "+p.node.cfg.NodeID+" the leader")
 	return w
 }
 

@@ -21,7 +21,7 @@ const testProbation = 2 * time.Second
 func startWithPriorities(t *testing.T, priorities ...int) *testCluster {
 	return startCluster(t, len(priorities), func(i int, c *Config) {
 		shippedDefaults(i, c)
-		c.LeaderPriority, c.hooks.probation = priorities[i], testProbation
+		c.LeaderPriority, c.hooks.waitingPeriod = priorities[i], testProbation
 	})
 }
 
@@ -127,7 +127,7 @@ func TestOperatorsTransferOutlastsPriorities(t *testing.T) {
 		c := startWithPriorities(t, 1, 0, 0)
 		c.wantLeads("n1", 5*testProbation)
 		c.transfer("n2")
-		const stay = operatorsChoice * testProbation
+		const stay = chosenLeaderFactor * testProbation
 		if c.leads("n1", stay/4) {
 			t.Fatalf("the transfer was undone, want it to last %v", stay)
 		}

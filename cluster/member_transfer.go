@@ -151,7 +151,7 @@ func (n *memberLayer) successors() member.List {
 	rank := make(map[string][]uint64, len(voters))
 	for _, m := range voters {
 		if status, ok := n.peers.Recent(m); ok && status.Healthy {
-			rank[m.ID] = []uint64{1, uint64(n.preference.earnedPriority(m)), status.AppliedIndex}
+			rank[m.ID] = []uint64{1, uint64(n.preference.effectivePriority(m)), status.AppliedIndex}
 			if status.Paused {
 				rank[m.ID][0] = 0
 			}

@@ -240,8 +240,8 @@ func (n *Node) abandonDuplicate(ctx context.Context, how request, id lease.Reque
 	}
 	// Report an unknown outcome instead of the refusal, because a duplicate may have been granted before it was
 	// abandoned.
-	if result.Err != nil && (duplicate || how.unkeyed && !settles(how, result.Err)) {
-		return fsm.Result{}, n.unsettled(result.Err)
+	if result.Err != nil && (duplicate || how.unkeyed && !provesNotApplied(how, result.Err)) {
+		return fsm.Result{}, n.unknownAfterRefusal(result.Err)
 	}
 	return result, nil
 }
@@ -251,8 +251,8 @@ func (n *Node) abandonDuplicate(ctx context.Context, how request, id lease.Reque
 func (n *Node) abandonLater(id lease.RequestID, keyed bool) {
 	started := n.spawn(func() {
 		defer n.waits.remove(id)
-		for rounds := 0; keyed && rounds < unclaimedRounds; {
-			if !n.sleep(claimInterval) {
+		for rounds := 0; keyed && rounds < maxMissedKeepalives; {
+			if !n.sleep(keepaliveInterval) {
 				return // this node is stopping; the leader removes the waiter once no node claims it
 			}
 			if n.leader.current().known() { // count only time with a leader, because no retry can succeed without one
@@ -260,7 +260,7 @@ func (n *Node) abandonLater(id lease.RequestID, keyed bool) {
 			}
 		}
 		// Retry the Abandon until it succeeds: no other node knows that the grant was not delivered.
-		for ok := true; ok; ok = n.sleep(claimInterval) {
+		for ok := true; ok; ok = n.sleep(keepaliveInterval) {
 			_, err := n.write(n.ctx, fsm.Abandon{Request: id})
 			if err == nil || n.ctx.Err() != nil {
 				return

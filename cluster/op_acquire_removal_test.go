@@ -62,8 +62,8 @@ func TestWaiterOfAFormerMemberGetsNoGrace(t *testing.T) {
 		}
 		queued := time.Now()
 		c.eventually("the waiter leaves", func() bool { return len(c.queue("a")) == 0 })
-		if took := time.Since(queued); took > 2*claimInterval {
-			t.Errorf("the waiter left after %v, want at most %v", took, 2*claimInterval)
+		if took := time.Since(queued); took > 2*keepaliveInterval {
+			t.Errorf("the waiter left after %v, want at most %v", took, 2*keepaliveInterval)
 		}
 	})
 }

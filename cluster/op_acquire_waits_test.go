@@ -571,12 +571,12 @@ func TestWaitEndsInASnapshot(t *testing.T) {
 	}
 }
 
-// Claims are counted in rounds, so that a paused leader does not mistake its own pause for the other nodes' silence.
+// Keepalives are counted in rounds, so that a paused leader does not mistake its own pause for other nodes' silence.
 func TestUnclaimedWaitersAreCountedInRounds(t *testing.T) {
 	t.Parallel()
-	c := claims{seen: map[lease.RequestID]int{}}
+	c := keepalives{seen: map[lease.RequestID]int{}}
 	waiting := []fsm.Request{{ID: lease.RequestID{1}}, {ID: lease.RequestID{2}}, {ID: lease.RequestID{3}}}
-	for round := range unclaimedRounds + 1 {
+	for round := range maxMissedKeepalives + 1 {
 		if ids := c.missed(waiting, []lease.RequestID{{3}}); len(ids) != 0 {
 			t.Fatalf("round %d: %v", round, ids)
 		}

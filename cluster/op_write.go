@@ -177,14 +177,14 @@ func (n *Node) send(ctx context.Context, r request, encode func([]byte) []byte) 
 		}
 	}
 	if c.uncertain {
-		if result.Err != nil && !settles(r, result.Err) {
-			return fsm.Result{}, true, n.unsettled(result.Err)
+		if result.Err != nil && !provesNotApplied(r, result.Err) {
+			return fsm.Result{}, true, n.unknownAfterRefusal(result.Err)
 		}
 		// An earlier attempt may have changed what the failed operations found, so some of their errors become unknown
 		// outcomes. That does not apply to a replayed batch, which has the results of its only execution.
 		for i, one := range result.Batch {
-			if one.Err != nil && !result.Replayed && !settles(r, one.Err) {
-				result.Batch[i].Err = n.unsettled(one.Err)
+			if one.Err != nil && !result.Replayed && !provesNotApplied(r, one.Err) {
+				result.Batch[i].Err = n.unknownAfterRefusal(one.Err)
 			}
 		}
 	}
@@ -199,9 +199,9 @@ func (n *Node) send(ctx context.Context, r request, encode func([]byte) []byte) 
 	return result, c.uncertain, nil
 }
 
-// settles reports whether the refusal of a request's last attempt proves that no earlier attempt succeeded. Some
+// provesNotApplied reports whether the refusal of a request's last attempt proves that no earlier attempt succeeded. Some
 // refusals do not, because an earlier attempt can cause them, for example by using up a limit or removing the member.
-func settles(r request, refusal *lease.Error) bool {
+func provesNotApplied(r request, refusal *lease.Error) bool {
 	if r.unkeyed && (refusal.Code == lease.CodeLeaseHeld || refusal.Code == lease.CodeSessionLost) {
 		return false // an earlier attempt may have got a lease that has ended since
 	}
@@ -209,8 +209,8 @@ func settles(r request, refusal *lease.Error) bool {
 		refusal.Code != lease.CodeTooBusy && refusal.Reason != lease.ReasonForgotten
 }
 
-// unsettled returns the error for a request that was refused after an attempt with an unknown outcome.
-func (n *Node) unsettled(refusal *lease.Error) *lease.Error {
+// unknownAfterRefusal returns the error for a request that was refused after an attempt with an unknown outcome.
+func (n *Node) unknownAfterRefusal(refusal *lease.Error) *lease.Error {
 	leader := n.leader.current().node
 	return &lease.Error{
 		Code: lease.CodeOutcomeUnknown, Applied: lease.AppliedUnknown, Leader: leader, RetryAfter: time.Second,

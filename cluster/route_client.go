@@ -254,12 +254,12 @@ func (o *outbound) outcomes(frame []byte) error {
 		o.mu.Unlock()
 		switch {
 		case id == noticeID:
-			if err := o.noticed(data); err != nil {
+			if err := o.handleNotice(data); err != nil {
 				return err
 			}
 		case c == nil: // the caller has given up
 		case isProbe && got == outcomeDone:
-			if err := o.probed(c.term, at, data); err != nil {
+			if err := o.handleProbeResponse(c.term, at, data); err != nil {
 				return err
 			}
 		case !isProbe:
@@ -272,9 +272,9 @@ func (o *outbound) outcomes(frame []byte) error {
 	return f.finish()
 }
 
-// noticed handles the leader's message that a queued acquire has its result. It delivers that committed result to the
+// handleNotice handles the leader's message that a queued acquire has its result. It delivers that committed result to the
 // waiting request, before this node has applied the entry.
-func (o *outbound) noticed(data []byte) (err error) {
+func (o *outbound) handleNotice(data []byte) (err error) {
 	var s fsm.Settled
 	n := copy(s.Request[:], data)
 	if s.Result, err = fsm.DecodeResult(data[n:]); err == nil {
@@ -283,8 +283,8 @@ func (o *outbound) noticed(data []byte) (err error) {
 	return err
 }
 
-// probed records the leader's response to a probe: the index, age and digest of its state.
-func (o *outbound) probed(term uint64, sent time.Time, data []byte) error {
+// handleProbeResponse records the leader's response to a probe: the index, age and digest of its state.
+func (o *outbound) handleProbeResponse(term uint64, sent time.Time, data []byte) error {
 	f := frameReader{b: data}
 	index, age, digest := f.uvarint(), f.uvarint(), f.uvarint()
 	if err := f.finish(); err != nil {

@@ -8,10 +8,10 @@ import (
 	"github.com/highwater/highwater/internal/quorum"
 )
 
-// maxDeference is the longest that a candidate waits for a voter with a better log to be elected. The wait is limited
+// maxBetterLogWait is the longest that a candidate waits for a voter with a better log to be elected. The wait is limited
 // because that voter may be unable to win. Giving up is safe after an ordinary restart: no entry that only that voter
 // has was acknowledged.
-const maxDeference = 30 * time.Second
+const maxBetterLogWait = 30 * time.Second
 
 // untrustedCampaign keeps untrusted nodes from outvoting a node that has more of the log, or that knows the end of the
 // same log to be uncommitted.
@@ -23,7 +23,7 @@ type untrustedCampaign struct {
 }
 
 // allowed reports whether this node, whose log ends with last, may start an election that needs untrusted votes. It
-// returns false, for up to maxDeference, while a reachable voter has a better log. It is
+// returns false, for up to maxBetterLogWait, while a reachable voter has a better log. It is
 // raftnet.Transport.MayCampaignUntrusted.
 func (c *untrustedCampaign) allowed(last member.Entry) bool {
 	n := c.node
@@ -40,12 +40,12 @@ func (c *untrustedCampaign) allowed(last member.Entry) bool {
 		}
 		// After an interruption, such as a lost quorum, the other voter has not had time to win, so the wait starts
 		// again.
-		if c.last != last || time.Since(c.seen) > maxDeference/2+2*n.pollTimeout() {
+		if c.last != last || time.Since(c.seen) > maxBetterLogWait/2+2*n.pollTimeout() {
 			c.last, c.since = last, time.Now()
-			n.logger.Info("waiting for a node with a longer log to be elected", "node", id, "at_most", maxDeference)
+			n.logger.Info("waiting for a node with a longer log to be elected", "node", id, "at_most", maxBetterLogWait)
 		}
 		c.seen = time.Now()
-		return time.Since(c.since) > maxDeference
+		return time.Since(c.since) > maxBetterLogWait
 	}
 	return true
 }

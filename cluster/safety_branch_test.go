@@ -366,8 +366,8 @@ func TestLongerLogThatCannotWinDelaysTheElectionOnlyForAWhile(t *testing.T) {
 		c.restartAll()
 		began := time.Now()
 		c.otherLeader(ahead)
-		if took := time.Since(began); took < maxDeference || took > maxDeference+5*time.Second {
-			t.Errorf("a leader after %v, want one soon after %v", took, maxDeference)
+		if took := time.Since(began); took < maxBetterLogWait || took > maxBetterLogWait+5*time.Second {
+			t.Errorf("a leader after %v, want one soon after %v", took, maxBetterLogWait)
 		}
 		c.stopAll()
 	})
@@ -387,13 +387,13 @@ func TestWaitForALongerLogRestartsAfterAnOutage(t *testing.T) {
 		c.restartAll()
 		time.Sleep(5 * time.Second)
 		c.terminate(behind[0], ahead)
-		time.Sleep(2 * maxDeference)
+		time.Sleep(2 * maxBetterLogWait)
 		c.start(ahead)
 		c.start(behind[0])
 		began := time.Now()
 		c.otherLeader(ahead)
-		if took := time.Since(began); took < maxDeference {
-			t.Errorf("the longer log was outvoted after %v, want at least %v", took, maxDeference)
+		if took := time.Since(began); took < maxBetterLogWait {
+			t.Errorf("the longer log was outvoted after %v, want at least %v", took, maxBetterLogWait)
 		}
 	})
 }

@@ -45,7 +45,7 @@ type divergence struct {
 
 	quarantined atomic.Pointer[lease.Error] // the response to every request
 	dissenters  task.Value[[]string]        // the voters whose digests differ, sorted
-	witnesses   task.Value[map[raft.ServerID]witness]
+	comparisons task.Value[map[raft.ServerID]comparison]
 	// probed has the last probedDigest of each node. Probes use an open connection, so they continue when polls fail.
 	probed sync.Map
 	// doubtedAt is the index at which a voter's digest last began to differ, or whose digest no majority has confirmed
@@ -53,8 +53,8 @@ type divergence struct {
 	doubtedAt atomic.Uint64
 }
 
-// witness is the state of the comparison of this node's digests with those of one voter.
-type witness struct {
+// comparison is the state of the comparison of this node's digests with those of one voter.
+type comparison struct {
 	run     string   // the run ID of the voter's process; its next process may have other data
 	pending digestAt // a digest whose entry this node has not applied yet; zero if there is none
 	agrees  uint64   // the last index at which the voter agreed
@@ -107,7 +107,7 @@ func (d *divergence) judge(voters member.List, since time.Time) (reason string) 
 		if recent && n.store.History().Contradicts(s.History...) {
 			dissenters, branched = append(dissenters, m.ID), true
 			n.network.Disconnect(s.ServerID)
-		} else if at := d.witness(m).differs; at != 0 {
+		} else if at := d.comparison(m).differs; at != 0 {
 			dissenters, index = append(dissenters, m.ID), max(index, at)
 		}
 	}
@@ -160,9 +160,11 @@ func (d *divergence) majorityAgrees(voters member.List, index uint64) bool {
 }
 
 // agreedAt returns the last index at which a voter's digest was found to agree, or 0.
-func (d *divergence) agreedAt(m member.Member) uint64 { return d.witness(m).agrees }
+func (d *divergence) agreedAt(m member.Member) uint64 { return d.comparison(m).agrees }
 
-func (d *divergence) witness(m member.Member) witness { return d.witnesses.Load()[m.ServerID()] }
+func (d *divergence) comparison(m member.Member) comparison {
+	return d.comparisons.Load()[m.ServerID()]
+}
 
 // recordProbe notes another node's digest.
 func (d *divergence) recordProbe(from raft.ServerID, digest digestAt) {
@@ -187,16 +189,16 @@ func (d *divergence) reported(m member.Member) (latest digestAt) {
 // compare compares each voter's latest digest with this node's, and stores the results in witnesses. The result for a
 // voter that reports no digest is cleared, so that an outdated result never counts toward a majority.
 func (d *divergence) compare(voters member.List) {
-	witnesses := make(map[raft.ServerID]witness, len(voters))
+	comparisons := make(map[raft.ServerID]comparison, len(voters))
 	for _, m := range voters.Without(d.node.cfg.NodeID) {
-		w := d.witness(m)
+		w := d.comparison(m)
 		if s, _, _ := d.node.peers.Latest(m.ID); s.Run != w.run {
-			w = witness{run: s.Run}
+			w = comparison{run: s.Run}
 			d.probed.Delete(m.ServerID())
 		}
 		reported := d.reported(m)
 		if reported.index == 0 {
-			witnesses[m.ServerID()] = witness{run: w.run}
+			comparisons[m.ServerID()] = comparison{run: w.run}
 			continue
 		}
 		// Keep a pending digest until this node reaches its index. A lagging node would otherwise never compare any.
@@ -212,9 +214,9 @@ func (d *divergence) compare(voters member.List) {
 		if verdict != verdictAhead {
 			w.pending = digestAt{}
 		}
-		witnesses[m.ServerID()] = w
+		comparisons[m.ServerID()] = w
 	}
-	d.witnesses.Store(witnesses)
+	d.comparisons.Store(comparisons)
 }
 
 // quarantine stops all work and Raft, whose log may be as wrong as the state, and keeps the node out after a restart.

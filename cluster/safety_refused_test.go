@@ -21,7 +21,7 @@ func TestNoNodeResumesUntilEachRefusedStartIsNamed(t *testing.T) {
 		c.waitReady(c.names...)
 		got := c.node("n3").GetPause()
 		if !slices.Equal(got.RefusedStarts, []string{"credits", "invoices"}) || !slices.Equal(got.UnknownSequences, []string{"orders"}) ||
-			got.Listening < listenTime/2 {
+			got.Listening < refusalCollectionTime/2 {
 			t.Errorf("GetPause after a restart = %+v, want the names of the other nodes, and more time to listen", got)
 		}
 		finish := lease.FinishRequest{AtLeast: 1, Starts: map[string]lease.Token{"invoices": 2000}}
@@ -37,7 +37,7 @@ func TestNoNodeResumesUntilEachRefusedStartIsNamed(t *testing.T) {
 		if err := c.node("n3").CheckResume(); err != nil { // at once, although this node may not have applied the start
 			t.Errorf("CheckResume once each is named: %v, want success", err)
 		}
-		time.Sleep(listenTime)
+		time.Sleep(refusalCollectionTime)
 		if got := c.node("n3").GetPause().Listening; got != 0 {
 			t.Errorf("the node listens for another %v, want 0", got)
 		}
@@ -62,7 +62,7 @@ func TestJoinedNodeKeepsItsRefusedStartsWhileTheClusterIsPaused(t *testing.T) {
 		c.waitReady("n2")
 		c.node("n2").NoteRefusedStart("invoices")
 		for range 2 {
-			time.Sleep(listenTime)
+			time.Sleep(refusalCollectionTime)
 			nodetest.WantError(t, c.node("n1").CheckResume(), "before it is current, invoices")
 			c.kill("n2")
 			c.start("n2")

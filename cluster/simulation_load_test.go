@@ -123,7 +123,7 @@ func (c *searchClient) queues() {
 	c.use(c.send(r))
 }
 
-// longWaits queues for leases that nobody releases, so that a waiter can outlive its node's claims.
+// longWaits queues for leases that nobody releases, so that a waiter can outlive its node's keepalives.
 func (c *searchClient) longWaits() {
 	r := c.request("long")
 	r.Name, r.TTLMs, r.WaitMs = "long", pick[int64](c.dice, 3000, 6000), 20_000

@@ -42,10 +42,10 @@ func (s *search) checkPriorities() {
 	var wait time.Duration
 	for _, n := range s.running() {
 		p := &n.preference
-		wait = max(wait, time.Until(p.chosenAt.Load().Add(operatorsChoice*s.Probation)))
+		wait = max(wait, time.Until(p.chosenAt.Load().Add(chosenLeaderFactor*s.Probation)))
 		p.mu.Lock()
 		for _, r := range p.records {
-			wait = max(wait, s.Probation<<min(r.setbacks+1, 16))
+			wait = max(wait, s.Probation<<min(r.failures+1, 16))
 		}
 		p.mu.Unlock()
 	}

@@ -100,7 +100,7 @@ func (s *Snapshot) writeLive(out *recordWriter) {
 	}
 	for h := range leasesIn(s.leases) {
 		b := out.begin(recordLease).acquisition(&h.acquisition).token(h.token)
-		if !out.write(b.int(h.deadline).int(h.granted).bool(h.queued).int(h.waited)) {
+		if !out.write(b.int(h.deadline).int(h.granted).bool(h.indexedByRequest).int(h.waited)) {
 			return
 		}
 	}

@@ -116,7 +116,7 @@ func (c Acquire) apply(s *State) Result {
 	}
 	// Index a pool's lease by request ID if it has no idempotency key. A node's retry names the pool, not the slot, so
 	// nothing else could find the lease.
-	h := liveLease{acquisition: requested, queued: c.Limit != 0 && c.Key.Text == "" && c.Request != (lease.RequestID{})}
+	h := liveLease{acquisition: requested, indexedByRequest: c.Limit != 0 && c.Key.Text == "" && c.Request != (lease.RequestID{})}
 	if err := s.grant(&h, c.MinHold); err != nil {
 		return Result{Err: err}
 	}
@@ -240,7 +240,7 @@ func (s *State) requestIDTaken(c *Acquire) bool {
 }
 
 // Abandon reports that a request's client has gone. Its waiter leaves the queue, or its lease ends if the lease is
-// indexed by request ID (liveLease.queued). It does nothing if there is neither, or if a retry has taken them over.
+// indexed by request ID (liveLease.indexedByRequest). It does nothing if there is neither, or if a retry has taken them over.
 type Abandon struct{ Request lease.RequestID }
 
 var opAbandon = define(12, 1, anyNode, addsNothing, repeatable, func(r reader) (Command, error) {

@@ -27,17 +27,17 @@ func storedResult(r Result, level int) string {
 	if len(r.Batch) > 0 && level >= LevelTenants {
 		return string(appendCompactBatch(make([]byte, 0, 512), r.Batch))
 	}
-	return string(AppendResult(make([]byte, 0, 128), brief(r)))
+	return string(AppendResult(make([]byte, 0, 128), stripDetails(r)))
 }
 
-// brief returns r with each lease reduced to its resource and token, and each session to its ID. A retry gets the other
+// stripDetails returns r with each lease reduced to its resource and token, and each session to its ID. A retry gets the other
 // fields from the state at that time.
-func brief(r Result) Result {
+func stripDetails(r Result) Result {
 	r.Lease = lease.Lease{Resource: r.Lease.Resource, Token: r.Lease.Token}
 	r.Session = lease.Session{ID: r.Session.ID}
 	r.Batch = slices.Clone(r.Batch)
 	for i := range r.Batch {
-		r.Batch[i] = brief(r.Batch[i])
+		r.Batch[i] = stripDetails(r.Batch[i])
 	}
 	return r
 }

@@ -12,7 +12,7 @@ func (s *State) addToHistory(h *liveLease, reason lease.Reason, by, note string)
 		order: s.endings, token: h.token, resources: h.resources, holder: h.holder, owner: h.owner,
 		granted: h.granted, endedAt: s.entry.wall, reason: reason, by: by, note: note,
 	}
-	if h.queued {
+	if h.indexedByRequest {
 		e.request = h.request
 	}
 	s.history.add(&e)

@@ -146,7 +146,7 @@ func (s *State) markFreed(name string) {
 	if awaited {
 		s.freedSlots.Set(at)
 	}
-	if _, queued := s.queueLengths.Get(name); queued || awaited {
+	if _, indexedByRequest := s.queueLengths.Get(name); indexedByRequest || awaited {
 		s.entry.freed = append(s.entry.freed, name)
 	}
 }
@@ -206,7 +206,7 @@ func (s *State) grantWaiter(w *waiter, resources []string) bool {
 		s.reject(w, err) // left at the head of the queue, the waiter would block other API keys
 		return false
 	}
-	h := liveLease{acquisition: w.acquisition, queued: true, waited: s.now - w.since}
+	h := liveLease{acquisition: w.acquisition, indexedByRequest: true, waited: s.now - w.since}
 	h.resources = resources
 	switch err := s.grant(&h, w.minHold); {
 	case err == nil:

@@ -166,14 +166,14 @@ func (h *liveLease) pack(b []byte) []byte {
 	for _, n := range [...]int64{h.ttl, h.lockDelay, h.deadline, h.granted, h.waited} {
 		b = binary.AppendVarint(b, n)
 	}
-	return appendBool(packID(packID(b, h.request), h.session), h.queued)
+	return appendBool(packID(packID(b, h.request), h.session), h.indexedByRequest)
 }
 
 func (h *liveLease) unpack(token lease.Token, r packed.Record) {
 	h.token, h.resources = token, r.Texts()
 	h.holder, h.metadata, h.node, h.owner, h.key = r.Text(), r.Text(), r.Text(), r.Text(), r.Text()
 	h.ttl, h.lockDelay, h.deadline, h.granted, h.waited = r.Int(), r.Int(), r.Int(), r.Int(), r.Int()
-	h.request, h.session, h.queued = unpackID(&r), unpackID(&r), r.Uint() == 1
+	h.request, h.session, h.indexedByRequest = unpackID(&r), unpackID(&r), r.Uint() == 1
 }
 
 // packID appends an ID to b. A zero ID takes one byte.

@@ -43,7 +43,7 @@ func (t *Transport) Suspect(ctx context.Context, leader raft.ServerID, addr stri
 	e.found = time.Now()
 	t.evidence.Store(e)
 	vacant := func() bool { return follows() && t.holds(e) }
-	if t.canvass(ctx, leader, e.term+1, vacant) && t.passIf(&raft.TimeoutNowRequest{RPCHeader: t.header()}, vacant) {
+	if t.collectPreVotes(ctx, leader, e.term+1, vacant) && t.passIf(&raft.TimeoutNowRequest{RPCHeader: t.header()}, vacant) {
 		t.logger.Warn("the leader's process is gone, starting election", "term", e.term+1, "leader", member.NodeID(leader))
 	}
 }
@@ -80,12 +80,12 @@ func (t *Transport) holds(e *evidence) bool {
 	return time.Now().Before(e.expires) && t.heardAt.Load().Before(e.found.Add(t.timeout/20))
 }
 
-// canvass asks for pre-votes while the leadership is vacant, and reports whether this node should campaign.
+// collectPreVotes asks for pre-votes while the leadership is vacant, and reports whether this node should campaign.
 //
 // With five voters, the second-best candidate can also get a quorum, and would split the vote. So a candidate waits a
 // little for each reachable voter that has not granted. The best candidate need not wait, and each worse one waits
 // longer.
-func (t *Transport) canvass(ctx context.Context, leader raft.ServerID, term uint64, vacant func() bool) bool {
+func (t *Transport) collectPreVotes(ctx context.Context, leader raft.ServerID, term uint64, vacant func() bool) bool {
 	voters := t.members().Voters()
 	if !voters.Has(t.id) {
 		return false
@@ -97,7 +97,7 @@ func (t *Transport) canvass(ctx context.Context, leader raft.ServerID, term uint
 	defer cancel()
 	responses := make(chan bool, len(others))
 	for _, m := range others {
-		go func() { responses <- t.solicit(ctx, m, term, vacant) }()
+		go func() { responses <- t.retryPreVote(ctx, m, term, vacant) }()
 	}
 	var quorumAt time.Time
 	for granted, missing := 1, len(others); vacant(); missing-- {
@@ -122,10 +122,10 @@ func (t *Transport) canvass(ctx context.Context, leader raft.ServerID, term uint
 	return false
 }
 
-// solicit asks a voter for its pre-vote until the voter grants it, because the voter may not yet have found out that
+// retryPreVote asks a voter for its pre-vote until the voter grants it, because the voter may not yet have found out that
 // the leader is gone. It returns false if the voter is unreachable, or the pre-vote does not count for an election in
-// the very next term (see isOrdinary).
-func (t *Transport) solicit(ctx context.Context, voter member.Member, term uint64, vacant func() bool) bool {
+// the very next term (see countsWithoutSkip).
+func (t *Transport) retryPreVote(ctx context.Context, voter member.Member, term uint64, vacant func() bool) bool {
 	for pause := time.Millisecond; vacant(); pause = min(2*pause, t.timeout/20) {
 		last := t.store.LastEntry()
 		req := &raft.RequestPreVoteRequest{RPCHeader: t.header(), Term: term, LastLogIndex: last.Index, LastLogTerm: last.Term}
@@ -134,7 +134,7 @@ func (t *Transport) solicit(ctx context.Context, voter member.Member, term uint6
 			return false
 		}
 		if resp.Granted || !task.Sleep(ctx, pause) {
-			return resp.Granted && t.isOrdinary(req, &resp)
+			return resp.Granted && t.countsWithoutSkip(req, &resp)
 		}
 	}
 	return false

@@ -247,7 +247,7 @@ func (s *stream) acknowledge() {
 	}
 	f.limit = nextLimit(f.limit, done.full, now.Sub(done.at), nil)
 	s.acked, s.ackedAt = max(s.acked, done.last), now
-	if len(s.inFlight) == 0 && f.window() == 1 && s.transport.spare(done.last) {
+	if len(s.inFlight) == 0 && f.window() == 1 && s.transport.isSpareFollower(done.last) {
 		s.pausedUntil = now.Add(sparePause)
 	}
 	s.changed.Broadcast()
@@ -264,10 +264,10 @@ func (s *stream) backlogged(write time.Duration) bool {
 	return len(s.inFlight) > 2 && time.Duration(len(s.inFlight))*each > 2*s.follower.roundTrip+maxBacklog
 }
 
-// spare reports whether a follower whose log now ends at last is nearly current, and the quorum did not need it.
+// isSpareFollower reports whether a follower whose log now ends at last is nearly current, and the quorum did not need it.
 // Pausing it lets its next entries share one message and one fsync. If another follower fails or slows down, a commit
 // waits for the rest of the pause, and this follower is no longer spare.
-func (t *Transport) spare(last uint64) bool {
+func (t *Transport) isSpareFollower(last uint64) bool {
 	r := t.raft()
 	return last <= r.CommitIndex() && r.LastIndex() <= last+spareLag
 }

@@ -28,7 +28,7 @@ type electionTimer struct {
 	timeout  time.Duration               // Raft's current ElectionTimeout
 	preVote  *raft.RequestPreVoteRequest // the latest round, in which Raft sends the same request to every voter
 	granted  int                         // pre-votes in that round, including this node's
-	ordinary int                         // the granted pre-votes that are passed on to Raft; see isOrdinary
+	ordinary int                         // the granted pre-votes that are passed on to Raft; see countsWithoutSkip
 }
 
 // gaveUp reports whether Raft has begun a pre-vote for a later term. The caller holds e.mu.
@@ -67,7 +67,7 @@ func (t *Transport) beginPreVote(req *raft.RequestPreVoteRequest) {
 	}
 }
 
-// countPreVote counts a granted pre-vote. At a quorum of ordinary pre-votes (see isOrdinary), it sets the election's
+// countPreVote counts a granted pre-vote. At a quorum of ordinary pre-votes (see countsWithoutSkip), it sets the election's
 // timeout. That must happen before Raft learns of the quorum, because Raft starts the timer before it stores its own
 // term and vote. At a quorum that includes other pre-votes, which Raft does not count, it starts campaignUntrusted.
 func (t *Transport) countPreVote(req *raft.RequestPreVoteRequest, ordinary bool) {

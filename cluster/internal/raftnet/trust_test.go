@@ -108,8 +108,8 @@ func TestOrdinaryElectionNeedsTrustAndAnEntrySinceTheLastSkip(t *testing.T) {
 		resp := &raft.RequestPreVoteResponse{Granted: true}
 		(&Transport{Trusted: func() bool { return c.voter }}).markUntrusted(raft.RPCResponse{Response: resp})
 		candidate := &Transport{Trusted: func() bool { return c.candidate }}
-		if got := candidate.isOrdinary(&raft.RequestPreVoteRequest{Term: c.term, LastLogTerm: 3}, resp); got != c.want {
-			t.Errorf("isOrdinary = %t for %+v", got, c)
+		if got := candidate.countsWithoutSkip(&raft.RequestPreVoteRequest{Term: c.term, LastLogTerm: 3}, resp); got != c.want {
+			t.Errorf("countsWithoutSkip = %t for %+v", got, c)
 		}
 	}
 }

@@ -74,7 +74,7 @@ func repairTail(dir string, segmentBytes int, used uint64) error {
 	if tail.entries == 0 && short {
 		return os.Remove(path)
 	}
-	if err := tail.agrees(dir, *last); err != nil {
+	if err := tail.checkAgainstWAL(dir, *last); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	rest := make([]byte, info.Size()-tail.end)
@@ -231,9 +231,9 @@ func wasComplete(b []byte, from int64) bool {
 	return true
 }
 
-// agrees returns an error unless t matches raft-wal's own scan of the segment. After an error, the segment must not be
+// checkAgainstWAL returns an error unless t matches raft-wal's own scan of the segment. After an error, the segment must not be
 // changed.
-func (t walTail) agrees(dir string, info types.SegmentInfo) error {
+func (t walTail) checkAgainstWAL(dir string, info types.SegmentInfo) error {
 	w, err := segment.NewFiler(dir, walfs.New()).RecoverTail(info)
 	if err != nil {
 		return err

@@ -15,11 +15,11 @@ import (
 // leader, outside the log, whose clients are still connected to it. The leader removes the unclaimed waiters. Claims
 // are frequent, and need no durability.
 const (
-	// claimInterval is the length of a round, in which each node claims its waiters once.
-	claimInterval = 500 * time.Millisecond
-	// unclaimedRounds is for how many rounds a waiter may stay unclaimed before it is removed. Counting rounds instead
+	// keepaliveInterval is the length of a round, in which each node claims its waiters once.
+	keepaliveInterval = 500 * time.Millisecond
+	// maxMissedKeepalives is for how many rounds a waiter may stay unclaimed before it is removed. Counting rounds instead
 	// of time keeps a leader whose process was suspended from removing every waiter.
-	unclaimedRounds = int(lease.WaitAgainGrace / claimInterval)
+	maxMissedKeepalives = int(lease.WaitAgainGrace / keepaliveInterval)
 	// unreadyRounds is for how many consecutive rounds of claims a node is unready before it tells its waiting clients
 	// that have idempotency keys to retry on another node. An ordinary election is shorter.
 	unreadyRounds = 3
@@ -28,16 +28,16 @@ const (
 	maxAbandoned = 50_000
 )
 
-// claims is the leader's record of when each waiter's node last said that its client is still connected.
-type claims struct {
-	unclaimed atomic.Pointer[map[lease.RequestID]bool] // the waits that the last sweep found unclaimed
+// keepalives is the leader's record of when each waiter's node last said that its client is still connected.
+type keepalives struct {
+	dead atomic.Pointer[map[lease.RequestID]bool] // the waits that the last sweep found unclaimed
 
 	mu    sync.Mutex
 	round int
 	seen  map[lease.RequestID]int // the round in which each wait was last claimed or first seen
 }
 
-func (c *claims) record(data []byte) {
+func (c *keepalives) record(data []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for ; len(data) >= len(lease.RequestID{}); data = data[len(lease.RequestID{}):] {
@@ -45,9 +45,9 @@ func (c *claims) record(data []byte) {
 	}
 }
 
-// missed starts a round of claims, and returns the waiters that no node has claimed for more than unclaimedRounds. own
+// missed starts a round of claims, and returns the waiters that no node has claimed for more than maxMissedKeepalives. own
 // has the waiters whose clients are connected to the leader itself.
-func (c *claims) missed(waiting []fsm.Request, own []lease.RequestID) (ids []lease.RequestID) {
+func (c *keepalives) missed(waiting []fsm.Request, own []lease.RequestID) (ids []lease.RequestID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.round++
@@ -60,7 +60,7 @@ func (c *claims) missed(waiting []fsm.Request, own []lease.RequestID) (ids []lea
 		if !ok {
 			last = c.round
 		}
-		if c.round-last > unclaimedRounds {
+		if c.round-last > maxMissedKeepalives {
 			ids = append(ids, w.ID)
 		}
 		seen[w.ID] = last
@@ -69,20 +69,20 @@ func (c *claims) missed(waiting []fsm.Request, own []lease.RequestID) (ids []lea
 	return ids
 }
 
-// sweepUnclaimed finds, in each round, the waiters that no node claims, and has the proposer remove them. It runs until
+// sweepDeadWaiters finds, in each round, the waiters that no node claims, and has the proposer remove them. It runs until
 // the proposer stops.
-func (p *proposer) sweepUnclaimed() {
+func (p *proposer) sweepDeadWaiters() {
 	n := p.node
-	for p.pause(claimInterval) {
+	for p.pause(keepaliveInterval) {
 		if n.machine.Info().Waiters == 0 {
 			continue
 		}
-		unclaimed, waiting := map[lease.RequestID]bool{}, n.machine.Query(fsm.Waiting{}).Requests
-		for _, id := range p.claims.missed(waiting, n.waits.ids()) {
-			unclaimed[id] = true
+		dead, waiting := map[lease.RequestID]bool{}, n.machine.Query(fsm.Waiting{}).Requests
+		for _, id := range p.keepalives.missed(waiting, n.waits.ids()) {
+			dead[id] = true
 		}
-		if len(unclaimed) > 0 {
-			p.claims.unclaimed.Store(&unclaimed)
+		if len(dead) > 0 {
+			p.keepalives.dead.Store(&dead)
 			p.queue.wake.Notify()
 		}
 		p.sweepOrphans(waiting) // an earlier leader may have removed a waiter's node from the cluster
@@ -100,7 +100,7 @@ func isOrphan(w fsm.Request, members member.List) bool {
 func (p *proposer) sweepOrphans(waiting []fsm.Request) {
 	members := p.node.members()
 	if slices.ContainsFunc(waiting, func(w fsm.Request) bool { return isOrphan(w, members) }) {
-		p.claims.unclaimed.CompareAndSwap(nil, new(map[lease.RequestID]bool))
+		p.keepalives.dead.CompareAndSwap(nil, new(map[lease.RequestID]bool))
 		p.queue.wake.Notify()
 	}
 }
@@ -111,7 +111,7 @@ func (p *proposer) sweepOrphans(waiting []fsm.Request) {
 // between the check that it still waits and its Abandon. The entry is therefore alone in flight, has no other
 // commands, does not advance time, and starts with the last arrival, because a waiter that leaves unblocks only later
 // ones.
-func (p *proposer) abandon(unclaimed map[lease.RequestID]bool) bool {
+func (p *proposer) abandon(dead map[lease.RequestID]bool) bool {
 	// Advance time with an empty entry first, so that the leases of the next waiters do not start in the past.
 	if !p.drain() || !p.commit(nil, p.at) {
 		return false
@@ -119,7 +119,7 @@ func (p *proposer) abandon(unclaimed map[lease.RequestID]bool) bool {
 	var calls []*call
 	members := p.node.members()
 	for _, w := range slices.Backward(p.node.machine.Query(fsm.Waiting{}).Requests) {
-		if (unclaimed[w.ID] || isOrphan(w, members)) && len(calls) < maxAbandoned {
+		if (dead[w.ID] || isOrphan(w, members)) && len(calls) < maxAbandoned {
 			p.node.logger.Info("removing unclaimed waiter from queue", "request", w.ID)
 			calls = append(calls, ownCall(fsm.Abandon{Request: w.ID}))
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// A waiter's node is alive, but its claims are lost. The sweep finds the waiter just as it is granted.
+// A waiter's node is alive, but its keepalives are lost. The sweep finds the waiter just as it is granted.
 func TestSweepNeverEndsAGrant(t *testing.T) { simulateInParallel(t, testSweepNeverEndsAGrant) }
 func testSweepNeverEndsAGrant(t *testing.T) {
 	var beforeEntry atomic.Pointer[func()]
@@ -28,7 +28,7 @@ func testSweepNeverEndsAGrant(t *testing.T) {
 		t.Fatalf("not queued: %+v", result)
 	}
 	beforeEntry.Store(new(func() {
-		c.eventually("the sweep", func() bool { return p.claims.unclaimed.Load() != nil })
+		c.eventually("the sweep", func() bool { return p.keepalives.dead.Load() != nil })
 	}))
 	if err := n.Release(c.context(), lease.ReleaseRequest{Resource: "r", Token: held.Token}); err != nil {
 		t.Fatal(err)
@@ -38,7 +38,7 @@ func testSweepNeverEndsAGrant(t *testing.T) {
 	}
 }
 
-// The first waiter blocks the second, and both are unclaimed. The second must not be granted and then abandoned.
+// The first waiter blocks the second, and neither gets keepalives. The second must not be granted and then abandoned.
 func TestSweepGrantsNoWaiterThatItRemoves(t *testing.T) {
 	simulateInParallel(t, testSweepGrantsNoWaiterThatItRemoves)
 }
@@ -47,16 +47,16 @@ func testSweepGrantsNoWaiterThatItRemoves(t *testing.T) {
 	n := c.leader()
 	p := n.proposer.Load()
 	held := c.mustAcquire(n, "a", time.Minute)
-	unclaimed := map[lease.RequestID]bool{}
+	dead := map[lease.RequestID]bool{}
 	for i, resources := range [][]string{{"a", "b"}, {"b"}} {
 		id := lease.RequestID{byte(i + 1)}
-		unclaimed[id] = true
+		dead[id] = true
 		result, _ := p.command(fsm.Acquire{Resources: resources, Holder: "w", TTL: 60_000, Wait: 60_000, Request: id})
 		if !result.Queued {
 			t.Fatalf("not queued: %+v", result)
 		}
 	}
-	p.claims.unclaimed.Store(&unclaimed)
+	p.keepalives.dead.Store(&dead)
 	c.eventually("the queues are empty", func() bool { return n.machine.Info().Waiters == 0 })
 	if last := n.machine.Info().LastToken; last != held.Token {
 		t.Errorf("token %d was granted", last)
