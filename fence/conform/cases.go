@@ -82,7 +82,7 @@ func (r *run) races() {
 				resource += fmt.Sprintf("/race-%d", n+1)
 			}
 			a := r.acquire(resource, "A")
-			r.introduce(a) // a guard that confirms tokens would otherwise always reject A's ended lease
+			r.sealWhileLive(a) // a guard that confirms tokens would otherwise always reject A's ended lease
 			b := r.acquire(resource, "B")
 			late, value := r.newValue(), r.newValue()
 			var older, newer error
@@ -212,7 +212,7 @@ func (r *run) lostUpdates() {
 		r.expectWrite(caseLostUpdate, path, unsealed, a)
 		r.expectWrite(caseLostUpdate, path, "B writes based on its read: A's write is lost", b)
 	}
-	a, b = r.acquirePairAround(r.Resource, "", r.introduce)
+	a, b = r.acquirePairAround(r.Resource, "", r.sealWhileLive)
 	if errors.Is(r.seal(b), errors.ErrUnsupported) {
 		return // sealAndRestart reports that the target cannot seal
 	}

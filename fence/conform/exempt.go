@@ -143,7 +143,7 @@ func (r *run) exemptions() {
 		{caseInsert, "A reinserts late", insertRow, late, rejected},
 		{caseInsert, "B reinserts", insertRow, current, "1/draft/a"},
 	})
-	r.firstClaim(t)
+	r.sealDuringInsert(t)
 	r.maintenance(t, a)
 	r.operations(table)
 }
@@ -165,9 +165,9 @@ func (r *run) steps(resource, value string, steps []exemptStep) {
 	}
 }
 
-// firstClaim seals a resource that has no mark while an insert without a token is open. The row must not appear after
+// sealDuringInsert seals a resource that has no mark while an insert without a token is open. The row must not appear after
 // the seal has returned, because the holder may have read by then.
-func (r *run) firstClaim(t exemptTarget) {
+func (r *run) sealDuringInsert(t exemptTarget) {
 	const what = "A makes the first claim during an insert without a token"
 	a := r.acquire(r.Resource+"/first-claim", "A")
 	if r.err != nil {

@@ -36,7 +36,7 @@ func (r *run) rehearseRestore() {
 	if r.mark(r.Resource).Number >= token.Number || r.err != nil {
 		return // everyPath reports a mark that is too high
 	}
-	r.introduce(token) // sit out a new proxy's start delay here; a user's command would report it as a rejection
+	r.sealWhileLive(token) // sit out a new proxy's start delay here; a user's command would report it as a rejection
 	const rule = `"read" must return only the value`
 	for _, path := range r.target.Paths() {
 		now, err := r.writeOriginal(path, token)

@@ -175,9 +175,9 @@ func (r *run) writeAsFirst(reportedPath, path string) (a, b fence.Token) {
 	return a, b
 }
 
-// introduce seals token while its lease is live, if the guard confirms tokens with the cluster. The guard then accepts
+// sealWhileLive seals token while its lease is live, if the guard confirms tokens with the cluster. The guard then accepts
 // the token even after the lease has ended. A failure is ignored, because later writes reveal it.
-func (r *run) introduce(token fence.Token) {
+func (r *run) sealWhileLive(token fence.Token) {
 	if r.report.ConfirmsTokens {
 		_ = r.seal(token)
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/highwater/highwater/internal/overload"
 )
 
-// departureCheck is how often a running request is checked for a client that has left.
-const departureCheck = time.Second
+// disconnectPollInterval is how often a running request is checked for a client that has left.
+const disconnectPollInterval = time.Second
 
 var errClientLeft = errors.New("its client left a quarantine ago")
 
@@ -25,9 +25,9 @@ func (p *Proxy) abortWhenAbandoned(parent context.Context, r *http.Request) (abo
 		}
 		return aborted.Err() == nil
 	}
-	watch := time.AfterFunc(departureCheck, func() { // most requests have finished by then
+	watch := time.AfterFunc(disconnectPollInterval, func() { // most requests have finished by then
 		for r.Context().Err() == nil && !overload.ClientLeft(r.Context()) {
-			if !outlasts(departureCheck) {
+			if !outlasts(disconnectPollInterval) {
 				return
 			}
 		}

@@ -22,10 +22,10 @@ type Authority interface {
 
 var errForbidden = &lease.Error{Code: lease.CodeForbidden}
 
-// promptConfirmation is how long the cluster may take to confirm a token before a request whose client seems to have
+// slowConfirmation is how long the cluster may take to confirm a token before a request whose client seems to have
 // left is dropped. It is shorter than a client's timeout. After a longer time, the client may have given up and sent a
 // newer write, which its first write must not overwrite.
-const promptConfirmation = 250 * time.Millisecond
+const slowConfirmation = 250 * time.Millisecond
 
 // confirm asks the cluster, if the proxy has an authority, and rejects a token that does not hold its resource's lease.
 // It changes no mark. Even a token that equals the mark is confirmed: in a restored state directory, the mark can be a
@@ -41,7 +41,7 @@ func (p *Proxy) confirm(ctx context.Context, t fence.Token) error {
 	// side, and still awaits the response.
 	began := time.Now()
 	holds, err := p.leases.Holds(context.WithoutCancel(ctx), t.Resource, lease.Token(t.Number))
-	if holds && ctx.Err() != nil && time.Since(began) > promptConfirmation {
+	if holds && ctx.Err() != nil && time.Since(began) > slowConfirmation {
 		err = errors.New("it was slow to respond, and the client may have left")
 	}
 	switch {

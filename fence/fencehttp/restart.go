@@ -18,7 +18,7 @@ func (p *Proxy) reviewLastStop() {
 	var doubt string
 	switch age := now.Sub(last.Stopped); {
 	case last.OtherRules:
-		p.doubtUntil, p.waitUntil = end, end
+		p.earlierRequestsEnd, p.waitUntil = end, end
 		p.gates.DelayAllTokens(end)
 		p.logger.Warn("all tokens wait for one quarantine, because an earlier proxy's requests may still run",
 			"reason", "the rules changed after a crash, or while requests were unfinished", "wait", p.quarantine.String())
@@ -30,7 +30,7 @@ func (p *Proxy) reviewLastStop() {
 	default:
 		return
 	}
-	p.doubtUntil = end
+	p.earlierRequestsEnd = end
 	if p.leases != nil {
 		p.waitUntil = end
 		p.gates.DelayNewTokens(end)
@@ -49,7 +49,7 @@ func (p *Proxy) noteUnrecordedRequest() { p.unrecordedUntil.Store(new(time.Now()
 // is certain. Without these records the next proxy delays tokens, so a failure to store them is safe.
 func (p *Proxy) recordStop() {
 	now := time.Now()
-	if !now.Before(p.doubtUntil) {
+	if !now.Before(p.earlierRequestsEnd) {
 		_ = p.store.RecordStop(p.rules.String())
 	}
 	unguarded := p.unguarded.Load() // read first, because a request sets unrecordedUntil before it leaves this count

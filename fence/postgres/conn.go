@@ -89,7 +89,7 @@ func read(ctx context.Context, conn *pgx.Conn, do func(pgx.Tx) error) error {
 	}
 	snapshot := pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}
 	err := pgx.BeginTxFunc(ctx, conn, snapshot, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, ownNames); err != nil {
+		if _, err := tx.Exec(ctx, builtinSearchPath); err != nil {
 			return err
 		}
 		var hasTables, hasData bool

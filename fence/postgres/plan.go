@@ -39,7 +39,7 @@ func Plan(options InstallOptions) (string, error) {
 		return "", err
 	}
 	if options.NoTransaction {
-		return oneStatement + options.installSQL(), nil
+		return atlasDelimiter + options.installSQL(), nil
 	}
 	sql := setEncoding + begin + options.installSQL() + "COMMIT;\n"
 	if options.Cooperative {
@@ -54,9 +54,9 @@ const (
 	begin       = "BEGIN ISOLATION LEVEL READ COMMITTED;\n"
 )
 
-// oneStatement keeps Atlas from splitting the script, because the delimiter never occurs. Atlas replays migrations on
+// atlasDelimiter keeps Atlas from splitting the script, because the delimiter never occurs. Atlas replays migrations on
 // its dev database without a transaction, but the statements of one query share an implicit transaction.
-const oneStatement = "-- atlas:delimiter -- end of the Highwater guard\n\n"
+const atlasDelimiter = "-- atlas:delimiter -- end of the Highwater guard\n\n"
 
 // requireTransaction fails if the preceding statements' local settings are gone, as they are under autocommit.
 const requireTransaction = `DO $$

@@ -190,7 +190,7 @@ func (p *Prober) begin(ctx context.Context, purpose string, tokens []fence.Token
 		}
 	}
 	if err == nil && purpose != "" {
-		_, err = conn.Exec(ctx, ownNames)
+		_, err = conn.Exec(ctx, builtinSearchPath)
 	}
 	return tx, err
 }

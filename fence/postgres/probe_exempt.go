@@ -23,7 +23,7 @@ func (p *Prober) ExemptTable(ctx context.Context) (*conform.ExemptTable, error) 
 	if err := p.create(ctx); err != nil {
 		return nil, err
 	}
-	err = run(ctx, p.conn, ownNames+`;
+	err = run(ctx, p.conn, builtinSearchPath+`;
 		select fence.protect('fence_verify.exempt', 'resource',
 			columns => '{value}', allow_insert => true, maintainers => array[current_user::text])`)
 	if err != nil {
@@ -41,7 +41,7 @@ func (p *Prober) ExemptTable(ctx context.Context) (*conform.ExemptTable, error) 
 		Operations:       operations,
 		GuardOnly: func(ctx context.Context, operations []string) error {
 			return run(ctx, p.conn,
-				ownNames+"; select fence.protect('fence_verify.exempt', 'resource', operations => "+array(operations)+")")
+				builtinSearchPath+"; select fence.protect('fence_verify.exempt', 'resource', operations => "+array(operations)+")")
 		},
 	}), nil
 }

@@ -79,7 +79,7 @@ func (p pruner) Page(ctx context.Context, after string, age time.Duration, limit
 
 func (p pruner) Transact(ctx context.Context, do func(prune.Tx) error) error {
 	return transact(ctx, p.conn, func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, ownNames+"; set local fence.pruning = 'on'; set local "+lockTimeout(p.lockTimeout))
+		_, err := tx.Exec(ctx, builtinSearchPath+"; set local fence.pruning = 'on'; set local "+lockTimeout(p.lockTimeout))
 		if err != nil {
 			return err
 		}

@@ -48,7 +48,7 @@ func Reset(ctx context.Context, conn *pgx.Conn, r fence.Reset) (lowered []fence.
 		resources[i], tokens[i] = m.Resource, int64(m.Token)
 	}
 	err = transact(ctx, conn, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, ownNames+"; set local "+lockTimeout(DefaultLockTimeout)); err != nil {
+		if _, err := tx.Exec(ctx, builtinSearchPath+"; set local "+lockTimeout(DefaultLockTimeout)); err != nil {
 			return err
 		}
 		lowered, err = collect[fence.NamedMark](ctx, tx,

@@ -31,7 +31,7 @@ func rowsOf(ctx context.Context, config *pgx.ConnConfig, table, query string, wi
 		tx.Rollback(ctx)
 		conn.PgConn().Exec(ctx, "discard all").ReadAll() // a pooler may reuse the session
 	}()
-	if _, err := tx.Exec(ctx, ownNames); err != nil {
+	if _, err := tx.Exec(ctx, builtinSearchPath); err != nil {
 		return nil, err
 	}
 	var resource, owner string

@@ -67,7 +67,7 @@ func PlanUninstall(o fence.UninstallScript) (string, error) {
 	sql := keepingSettings("SET LOCAL " + lockTimeout(DefaultLockTimeout) + find + trust("", false) +
 		dropEvents + statements + script("events"))
 	if o.NoTransaction {
-		return oneStatement + sql, nil
+		return atlasDelimiter + sql, nil
 	}
 	return setEncoding + begin + sql + "COMMIT;\n", nil
 }
@@ -106,7 +106,7 @@ func checkUninstall(ctx context.Context, conn *pgx.Conn) (cooperative bool, err 
 		return false, err
 	}
 	err = transact(ctx, conn, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, ownNames); err != nil {
+		if _, err := tx.Exec(ctx, builtinSearchPath); err != nil {
 			return err
 		}
 		return tx.QueryRow(ctx, isCooperativeSQL).Scan(&cooperative)
@@ -125,6 +125,6 @@ func uninstall(ctx context.Context, conn *pgx.Conn, table, statement string, dro
 	if dropMarks {
 		then = "drop"
 	}
-	return run(ctx, conn, find+ownNames+"; SET LOCAL client_min_messages = warning; SET LOCAL "+
+	return run(ctx, conn, find+builtinSearchPath+"; SET LOCAL client_min_messages = warning; SET LOCAL "+
 		lockTimeout(DefaultLockTimeout)+dropEvents+statement+";\n"+script(then))
 }

@@ -33,7 +33,7 @@ func Install(ctx context.Context, rdb *goredis.Client) (Inspection, error) {
 		}
 		return code(max(old.least, d.least)), nil
 	}
-	if err := d.witnessed(ctx, func() error { return d.replaceLibraries(ctx, upgrade) }); err != nil {
+	if err := d.installWithWitnesses(ctx, func() error { return d.replaceLibraries(ctx, upgrade) }); err != nil {
 		return Inspection{}, err
 	}
 	got, err := Verify(ctx, rdb)

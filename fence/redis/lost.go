@@ -55,10 +55,10 @@ func (d *deployment) missing(ctx context.Context) error {
 	return cmp.Or(err, ErrNotInstalled)
 }
 
-// witnessed calls install, and creates intactKey and the witness library. If marks or the minimum mark were lost, the
+// installWithWitnesses calls install, and creates intactKey and the witness library. If marks or the minimum mark were lost, the
 // key stays absent until Raise sets it. A loss is recorded before install, and a new guard after install, so that a
 // failure neither hides a loss nor invents one.
-func (d *deployment) witnessed(ctx context.Context, install func() error) error {
+func (d *deployment) installWithWitnesses(ctx context.Context, install func() error) error {
 	code := fmt.Sprintf("#!lua name=%s\nredis.register_function('%[1]s', function() return 1 end)\n",
 		witnessLibrary(d.seed))
 	load := func(n node) error { return n.FunctionLoadReplace(ctx, code).Err() }

@@ -15,10 +15,10 @@ func isComment(token string) bool {
 }
 
 // sameSQL reports whether two statements are equal apart from comments and white space, which migration tools alter. It
-// also ignores the text markedCause, which older triggers lack.
+// also ignores the text hasMarkSuffix, which older triggers lack.
 func sameSQL(a, b string) bool {
 	tokens := func(s string) []string {
-		return slices.DeleteFunc(lexeme.FindAllString(strings.Replace(s, markedCause, "", 1), -1), isComment)
+		return slices.DeleteFunc(lexeme.FindAllString(strings.Replace(s, hasMarkSuffix, "", 1), -1), isComment)
 	}
 	return a == b || slices.Equal(tokens(a), tokens(b))
 }

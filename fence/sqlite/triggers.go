@@ -20,9 +20,9 @@ type guarded struct {
 // rowid is the key of every table except those WITHOUT ROWID.
 const rowid = "_rowid_"
 
-// markedCause ends a trigger's error message, to explain why --allow-insert did not exempt a row. Triggers from before
+// hasMarkSuffix ends a trigger's error message, to explain why --allow-insert did not exempt a row. Triggers from before
 // v0.4.0 lack it, and are valid.
-const markedCause = "; its name has a mark in fence_high_water, or is null"
+const hasMarkSuffix = "; its name has a mark in fence_high_water, or is null"
 
 // triggers returns the table's triggers. BEFORE triggers stop a change that could not be undone. AFTER triggers check
 // the final row, including the effects of defaults and other triggers.
@@ -63,7 +63,7 @@ func (g guarded) triggers() (all []object, exempt []string) {
 		changed = "\n     AND (" + g.changed() + ")"
 	}
 	if g.AllowInsert {
-		anyClaim, cause = "", markedCause
+		anyClaim, cause = "", hasMarkSuffix
 		claimed = `
      AND (r.resource IS NULL OR EXISTS (SELECT 1 FROM fence_high_water WHERE resource COLLATE BINARY = r.resource))`
 	}

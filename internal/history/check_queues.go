@@ -27,8 +27,8 @@ func checkQueues(x *index, f *findings) {
 				f.add("I6", evidence{a.first, r}, "%q is still queued after its response", holder)
 			}
 		}
-		for _, name := range x.linesOf(r) {
-			if last := checkLine(x, r, name, f); last != nil {
+		for _, name := range x.queuedResources(r) {
+			if last := checkQueueOrder(x, r, name, f); last != nil {
 				shown[name] = append(shown[name], span{-1, r.Return, int64(last.token), int64(last.token), r})
 			}
 		}
@@ -58,9 +58,9 @@ func requestedTogether(records []Record) map[string]bool {
 	return together
 }
 
-// checkLine checks that no waiter in a queue record got a resource ahead of an earlier waiter that could have had it.
+// checkQueueOrder checks that no waiter in a queue record got a resource ahead of an earlier waiter that could have had it.
 // It returns the latest grant among the waiters that were in line for the resource.
-func checkLine(x *index, queue *Record, name string, f *findings) (last *grant) {
+func checkQueueOrder(x *index, queue *Record, name string, f *findings) (last *grant) {
 	for _, holder := range queue.Waiters {
 		a := x.acquires[holder]
 		if a == nil || a.attempts > 1 || a.grant == nil || !a.first.requests(name) {

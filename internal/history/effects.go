@@ -55,7 +55,7 @@ func (x *index) effect(fault *Record, outages Outages) (e Effect) {
 	}
 	ttl, unexcused := int64(0), false
 	for _, h := range x.holds {
-		if h.Isolated || h.Return < fault.Invoke || h.LiveFrom > end || x.forcedOut(h, h.Return) {
+		if h.Isolated || h.Return < fault.Invoke || h.LiveFrom > end || x.revokedOrRestored(h, h.Return) {
 			continue
 		}
 		ttl = max(ttl, nanos(h.TTLMs))

@@ -25,14 +25,14 @@ type Links struct {
 	closed    bool
 	cut       map[[2]string]bool // from, to
 	delay     time.Duration
-	thin      map[string]*thinLink // by node
-	changed   chan struct{}        // closed when cut or delay has changed
+	throttled map[string]*throttledLink // by node
+	changed   chan struct{}             // closed when cut or delay has changed
 }
 
 // NewLinks returns links without faults.
 func NewLinks() *Links {
 	return &Links{
-		conns: map[net.Conn]bool{}, cut: map[[2]string]bool{}, thin: map[string]*thinLink{},
+		conns: map[net.Conn]bool{}, cut: map[[2]string]bool{}, throttled: map[string]*throttledLink{},
 		changed: make(chan struct{}),
 	}
 }
@@ -73,15 +73,15 @@ func (l *Links) Delay(by time.Duration) {
 	l.change(func() { l.delay = by })
 }
 
-// thinLink is the bandwidth of a node, which all its connections share.
-type thinLink struct {
+// throttledLink is the bandwidth of a node, which all its connections share.
+type throttledLink struct {
 	bitsPerSecond int64
 	in, out       time.Time // when each direction is free again
 }
 
 // Throttle limits what a node sends to the others, and what it receives from them, to bitsPerSecond each.
 func Throttle(l *Links, node string, bitsPerSecond int64) {
-	l.change(func() { l.thin[node] = &thinLink{bitsPerSecond: bitsPerSecond} })
+	l.change(func() { l.throttled[node] = &throttledLink{bitsPerSecond: bitsPerSecond} })
 }
 
 // transmit waits for as long as size bytes occupy the thin links between two nodes.
@@ -95,10 +95,10 @@ func (l *Links) transmit(from, to string, size int) {
 		done = done.Add(time.Duration(size) * 8 * time.Second / time.Duration(bitsPerSecond))
 		*free = done
 	}
-	if link := l.thin[from]; link != nil {
+	if link := l.throttled[from]; link != nil {
 		occupy(&link.out, link.bitsPerSecond)
 	}
-	if link := l.thin[to]; link != nil {
+	if link := l.throttled[to]; link != nil {
 		occupy(&link.in, link.bitsPerSecond)
 	}
 	l.mu.Unlock()
@@ -109,7 +109,7 @@ func (l *Links) transmit(from, to string, size int) {
 func (l *Links) Heal() {
 	l.change(func() {
 		clear(l.cut)
-		clear(l.thin)
+		clear(l.throttled)
 		l.delay = 0
 	})
 }

@@ -20,8 +20,8 @@ const Limit = 2 << 20
 const (
 	// patience is how long a caller waits for the destination.
 	patience = time.Second
-	// prompt is the most that a write may take to count as the end of the destination's stall.
-	prompt = 100 * time.Millisecond
+	// fastWrite is the most that a write may take to count as the end of the destination's stall.
+	fastWrite = 100 * time.Millisecond
 	// reportInterval separates reports of dropped lines while the destination cannot keep up.
 	reportInterval = 10 * time.Second
 
@@ -203,7 +203,7 @@ func (w *Writer) drain() {
 func (w *Writer) finishWrite(took time.Duration, err error) {
 	w.mu.Lock()
 	logger, firstFailure := w.logger, err != nil && !w.failing
-	w.writing, w.failing, w.stalled = 0, err != nil, w.stalled && took > prompt
+	w.writing, w.failing, w.stalled = 0, err != nil, w.stalled && took > fastWrite
 	var dropped int64
 	if total := w.dropped.Load(); err == nil && total > w.reported {
 		if len(w.queue) == 0 || time.Since(w.reportAt) > reportInterval {
