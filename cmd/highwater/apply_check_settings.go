@@ -21,7 +21,7 @@ func (*checkSettings) Run(ctx context.Context, out *streams) error {
 	if err != nil {
 		verdict.Problem = strings.TrimSuffix(errtext.Explain(err)+"; hint: "+remedy(err), "; hint: ")
 	}
-	return lost(writeJSON(out.Out, verdict))
+	return outputError(writeJSON(out.Out, verdict))
 }
 
 func checkEnvironmentOfServe(parser *kong.Kong) (warnings []string, err error) {

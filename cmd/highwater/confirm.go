@@ -18,17 +18,17 @@ import (
 // tokensAndSequences names, in warnings, the numbers that grow when the floor is raised.
 const tokensAndSequences = "tokens, and sequences without an explicit start,"
 
-// enlarges reports whether raising a token or sequence value from "from" to "to" could overflow a database column that
+// mayOverflow reports whether raising a token or sequence value from "from" to "to" could overflow a database column that
 // was wide enough before. That is so if the jump reaches a 32-bit limit or recovery.LargeToken.
-func enlarges(from, to lease.Token) bool {
+func mayOverflow(from, to lease.Token) bool {
 	crosses := func(limit lease.Token) bool { return from < limit && to >= limit }
 	return crosses(math.MaxInt32) || crosses(math.MaxUint32) || crosses(recovery.LargeToken)
 }
 
-// warnOfGrowth prints a warning if an action raises a counter so far that it could overflow a column (see enlarges). It
+// warnOfGrowth prints a warning if an action raises a counter so far that it could overflow a column (see mayOverflow). It
 // reports whether it has warned.
 func warnOfGrowth(out *streams, action, what string, from, to lease.Token) bool {
-	if !enlarges(from, to) {
+	if !mayOverflow(from, to) {
 		return false
 	}
 	warn(out, fmt.Sprintf("%s permanently makes %s %d digits long\n"+

@@ -77,11 +77,13 @@ func TestVariablesOfANodeOrALockStopNoOtherCommand(t *testing.T) {
 			}
 		}
 	}
-	refused := func(flag *kong.Flag) bool { return len(flag.Envs) == 0 && !slices.Contains(meantForOthers, flag.Name) }
+	refused := func(flag *kong.Flag) bool {
+		return len(flag.Envs) == 0 && !slices.Contains(harmlessIfIgnored, flag.Name)
+	}
 	for _, command := range commands {
 		for _, flag := range command.Flags {
 			if refused(flag) && slices.Contains(inherited, variableOf(flag.Name)) {
-				t.Errorf("%s refuses %s, which it can inherit; want it read, or in meantForOthers", command.Path(), variableOf(flag.Name))
+				t.Errorf("%s refuses %s, which it can inherit; want it read, or in harmlessIfIgnored", command.Path(), variableOf(flag.Name))
 			}
 		}
 	}

@@ -85,11 +85,11 @@ func (s *sequenceStart) withRemedy(ctx context.Context, c *client.Client, err er
 	return err
 }
 
-// confirm asks for confirmation if the new start of a frozen sequence could overflow a column (see enlarges). It does
+// confirm asks for confirmation if the new start of a frozen sequence could overflow a column (see mayOverflow). It does
 // not ask about a deleted sequence, which cannot be told from a new sequence.
 func (s *sequenceStart) confirm(ctx context.Context, c *client.Client, out *streams) error {
 	to := lease.Token(s.Start)
-	if !enlarges(0, to) {
+	if !mayOverflow(0, to) {
 		return nil
 	}
 	now, err := c.Sequence(ctx, s.Sequence)

@@ -44,17 +44,17 @@ func (p printFlags) AfterApply(out *streams) error {
 // print writes a result: value with --json, and otherwise the output of text.
 func (s *streams) print(value any, text func(io.Writer)) error {
 	if s.JSON {
-		return lost(writeJSON(s.Out, value))
+		return outputError(writeJSON(s.Out, value))
 	}
 	var out strings.Builder
 	text(&out)
 	_, err := io.WriteString(s.Out, printable.Text(s.Target.Complete(out.String())))
-	return lost(err)
+	return outputError(err)
 }
 
-// lost wraps an error from printing a result, so that the command fails instead of appearing to succeed. lost(nil) is
+// outputError wraps an error from printing a result, so that the command fails instead of appearing to succeed. outputError(nil) is
 // nil.
-func lost(err error) error {
+func outputError(err error) error {
 	if err == nil {
 		return nil
 	}

@@ -15,39 +15,39 @@ func (p *planner) keepRollbackPossible() {
 	// If no run has recorded the feature level and no node responds, assume the highest level that every installed binary
 	// supports.
 	if level == 0 {
-		for _, m := range p.fit() {
+		for _, m := range p.updatable() {
 			if m.hasData && (level == 0 || m.installedLevel < level) {
 				level = m.installedLevel
 			}
 		}
 	}
 	isNewer := func(m *machine) bool { return m.check.level > level }
-	anyNewer := slices.ContainsFunc(p.fit(), func(m *machine) bool { return isNewer(m) || m.runningLevel > level })
+	anyNewer := slices.ContainsFunc(p.updatable(), func(m *machine) bool { return isNewer(m) || m.runningLevel > level })
 	if p.forms || level == 0 || !anyNewer {
 		return
 	}
 
-	// holders are the members that are certain to keep the feature level from rising. A machine that cannot be inspected may
+	// levelBlockers are the members that are certain to keep the feature level from rising. A machine that cannot be inspected may
 	// return with a newer binary.
-	holders := map[string]bool{}
-	for _, m := range slices.Concat(p.fit(), usable(p.leaving)) {
+	levelBlockers := map[string]bool{}
+	for _, m := range slices.Concat(p.updatable(), usable(p.leaving)) {
 		isMember := p.cluster.IsMember(m.id) || !p.cluster.Exists() && m.hasData
 		if isMember && (m.running == nil || m.runningLevel <= level || !m.hasData) {
-			holders[m.id] = true
+			levelBlockers[m.id] = true
 		}
 	}
 	if p.RaiseFeatureLevel {
-		p.refuseLateJoins(level, holders)
+		p.refuseLateJoins(level, levelBlockers)
 		return
 	}
-	// raises reports whether a step would let the feature level rise, and so must be left out. Otherwise, it updates holders
+	// raises reports whether a step would let the feature level rise, and so must be left out. Otherwise, it updates levelBlockers
 	// for the time after the step.
 	raises := func(m *machine, verb string, holdsAfterwards bool) bool {
-		mayHold := holders[m.id] || m.failure != "" && p.cluster.IsMember(m.id)
-		isLast := len(holders) == 0 || len(holders) == 1 && holders[m.id]
+		mayHold := levelBlockers[m.id] || m.failure != "" && p.cluster.IsMember(m.id)
+		isLast := len(levelBlockers) == 0 || len(levelBlockers) == 1 && levelBlockers[m.id]
 		switch {
 		case holdsAfterwards:
-			holders[m.id] = true
+			levelBlockers[m.id] = true
 		case mayHold && isLast:
 			why := fmt.Sprintf("%s is not %s, because that lets the feature level rise above %d, which makes a rollback impossible. "+
 				"Watch the upgraded nodes under load, and then add --raise-feature-level", m.id, verb, level)
@@ -58,7 +58,7 @@ func (p *planner) keepRollbackPossible() {
 			}
 			return true
 		default:
-			delete(holders, m.id)
+			delete(levelBlockers, m.id)
 		}
 		return false
 	}
@@ -79,14 +79,14 @@ func (p *planner) keepRollbackPossible() {
 
 // refuseLateJoins refuses to start an empty node whose binary supports only the present level, after the last of the members
 // that hold the level back is gone. The level would have risen by then, so the node could not join.
-func (p *planner) refuseLateJoins(level int, holders map[string]bool) {
+func (p *planner) refuseLateJoins(level int, levelBlockers map[string]bool) {
 	for _, s := range p.steps {
 		switch {
 		case s.action == actEvict, s.action == actStart && s.check.level > level:
-			delete(holders, s.id)
+			delete(levelBlockers, s.id)
 		case s.action != actJoin || s.check.level > level:
-		case len(holders) > 0:
-			holders[s.id] = true
+		case len(levelBlockers) > 0:
+			levelBlockers[s.id] = true
 		default:
 			p.refusals = append(p.refusals, fmt.Sprintf("%s could not join, because the feature level would first rise above %d, "+
 				"the highest that its binary supports: add --package with the other nodes' release", s.id, level))

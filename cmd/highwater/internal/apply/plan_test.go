@@ -176,7 +176,7 @@ func TestPlanOfMembers(t *testing.T) {
 			w.write(all, authFile, keyLine("join"))
 			w.wipe("n3")
 			w.node("n3").installed = false
-			w.setAsideReimaged()
+			w.excludeReimaged()
 		}, "copy n1 keys, copy n2 keys", "add --replace n3 and --package"},
 		"a removal waits for the starts that restore the quorum": {func(w world) {
 			w.stop("n2 n3")

@@ -35,7 +35,7 @@ func (p *planner) planRevocation() {
 	for _, m := range slices.DeleteFunc(usable(p.machines), func(m *machine) bool { return !m.hasRevokedKey() }) {
 		p.add(step{action: actCopy, machine: m, names: []string{authFile}})
 	}
-	p.listOutsiders()
+	p.reportSkippedNodes()
 	p.listRevoked()
 }
 

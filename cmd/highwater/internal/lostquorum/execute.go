@@ -88,7 +88,7 @@ func (r *Run) makeNewCluster(ctx context.Context) error {
 	f := r.Site.Facts()
 	before, survivor := f.Lineage.Recovery, f.Candidates()[0]
 	made := Record{ID: before.ID, Phase: Rewriting, Source: f.Source()}
-	made.give(f.Starts)
+	made.addStarts(f.Starts)
 	f.Lineage.Clusters = f.oldClusters()
 	if made.Source == FromBackup || made.Source == FromMemory {
 		made.Backup = f.SourceBackup().Checksum()

@@ -29,9 +29,9 @@ func (r Record) givenStarts() map[string]lease.Token {
 	return starts
 }
 
-// give adds sequences' start values to the record. Each replaces an earlier value of the same sequence, so that the user can
+// addStarts adds sequences' start values to the record. Each replaces an earlier value of the same sequence, so that the user can
 // correct a mistake while the cluster is paused.
-func (r *Record) give(starts []recovery.Start) {
+func (r *Record) addStarts(starts []recovery.Start) {
 	for _, s := range starts {
 		prefix := givenStart + s.Name + "="
 		if earlier, found := r.givenStarts()[s.Name]; found {
@@ -68,7 +68,7 @@ func (r *Run) noteStarts(ctx context.Context) error {
 	if !slices.ContainsFunc(starts, func(s recovery.Start) bool { return given[s.Name] != s.Value }) {
 		return nil
 	}
-	return Save(ctx, r.Site, func(record *Record) { record.give(starts) })
+	return Save(ctx, r.Site, func(record *Record) { record.addStarts(starts) })
 }
 
 // WhyStartsRepeat returns a refusal for each sequence whose start value an earlier recovery may have used. That happens if a

@@ -109,8 +109,8 @@ func (f *Facts) describeData(n *Node) string {
 	return fmt.Sprintf("%s: term %d, index %d, %s", n.ID, n.Data.Term, n.Data.Index, age)
 }
 
-// passedOver names the sources whose state is newer than that of the survivor that the user has chosen.
-func (f *Facts) passedOver() (names []string) {
+// newerSources names the sources whose state is newer than that of the survivor that the user has chosen.
+func (f *Facts) newerSources() (names []string) {
 	if f.Survivor == "" || f.Source() != FromSurvivor {
 		return nil
 	}
@@ -131,7 +131,7 @@ func (f *Facts) cautions() []string {
 			cautions = append(cautions, "the memory of "+n.ID+" may be newer than the source")
 		}
 	}
-	if newer := f.passedOver(); newer != nil {
+	if newer := f.newerSources(); newer != nil {
 		cautions = append(cautions, recovery.PassesOver(f.Survivor, newer))
 	}
 	if b := f.SourceBackup(); b != nil && f.Source() != FromSurvivor {

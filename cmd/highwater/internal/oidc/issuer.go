@@ -17,17 +17,17 @@ import (
 type timing struct {
 	refresh            time.Duration // the interval after a successful fetch
 	minRetry, maxRetry time.Duration // the delay after a failure doubles from minRetry to maxRetry
-	demand             time.Duration // the least interval between fetches that tokens cause; new key IDs are limited separately
-	patience           time.Duration // how long after the start of a fetch requests still wait for it
+	minInterval        time.Duration // the least interval between fetches that tokens cause; new key IDs are limited separately
+	maxWait            time.Duration // how long after the start of a fetch requests still wait for it
 }
 
 var defaultTiming = timing{
 	refresh: 5 * time.Minute, minRetry: time.Second, maxRetry: time.Minute,
-	demand: 5 * time.Second, patience: 2 * time.Second,
+	minInterval: 5 * time.Second, maxWait: 2 * time.Second,
 }
 
-// maxSought is how many unknown or withdrawn key IDs an issuer remembers; see issuer.sought.
-const maxSought = 32
+// maxMissingKeys is how many unknown or withdrawn key IDs an issuer remembers; see issuer.missingKeys.
+const maxMissingKeys = 32
 
 // issuer keeps the signing keys of one issuer up to date. Only its goroutine fetches them.
 type issuer struct {
@@ -47,13 +47,13 @@ type issuer struct {
 
 	// New key IDs have a rate limit of their own. Otherwise, one client that keeps sending a wrong token would use up
 	// the fetches, and valid tokens would be rejected after the issuer has changed its key.
-	sought         []soughtKey // the latest key IDs that caused a fetch, or were withdrawn
-	demanded       time.Time   // the start of the last fetch for a key ID in sought
-	demandedForNew time.Time   // the start of the last fetch for a new key ID
+	missingKeys    []missingKey // the latest key IDs that caused a fetch, or were withdrawn
+	demanded       time.Time    // the start of the last fetch for a key ID in missingKeys
+	demandedForNew time.Time    // the start of the last fetch for a new key ID
 }
 
-// soughtKey is a key ID, and the arrival of the token for which it was first fetched.
-type soughtKey struct {
+// missingKey is a key ID, and the arrival of the token for which it was first fetched.
+type missingKey struct {
 	id    string
 	since time.Time
 }
@@ -119,14 +119,14 @@ func (i *issuer) replaceKeys(keys *keySet) {
 	defer i.mu.Unlock()
 	for _, old := range i.keys.Swap(keys).keys {
 		if old.KeyID != "" && !keys.has(old.KeyID) {
-			i.remember(soughtKey{id: old.KeyID})
+			i.remember(missingKey{id: old.KeyID})
 		}
 	}
 }
 
-// remember adds a key ID to sought, and drops the oldest ID if sought is full. The caller holds i.mu.
-func (i *issuer) remember(key soughtKey) {
-	i.sought = append(i.sought[max(0, len(i.sought)+1-maxSought):], key)
+// remember adds a key ID to missingKeys, and drops the oldest ID if missingKeys is full. The caller holds i.mu.
+func (i *issuer) remember(key missingKey) {
+	i.missingKeys = append(i.missingKeys[max(0, len(i.missingKeys)+1-maxMissingKeys):], key)
 }
 
 // awaitDue waits until the next fetch is due. It returns false if ctx ends first.
@@ -165,7 +165,7 @@ func (i *issuer) advance(id string, isNew bool, now time.Time) {
 	if isNew {
 		last = &i.demandedForNew
 	}
-	allowed := last.Add(i.timing.demand)
+	allowed := last.Add(i.timing.minInterval)
 	if allowed.Before(now) {
 		allowed = now
 	}
@@ -174,7 +174,7 @@ func (i *issuer) advance(id string, isNew bool, now time.Time) {
 	}
 	i.due, *last = allowed, allowed
 	if isNew {
-		i.remember(soughtKey{id, now})
+		i.remember(missingKey{id, now})
 	}
 	select {
 	case i.wake <- struct{}{}:
@@ -187,9 +187,9 @@ func (i *issuer) advance(id string, isNew bool, now time.Time) {
 func (i *issuer) refreshNow(ctx context.Context, id string) error {
 	i.mu.Lock()
 	now := time.Now()
-	since, at := now, slices.IndexFunc(i.sought, func(k soughtKey) bool { return k.id == id })
+	since, at := now, slices.IndexFunc(i.missingKeys, func(k missingKey) bool { return k.id == id })
 	if at >= 0 {
-		since = i.sought[at].since
+		since = i.missingKeys[at].since
 	}
 	i.advance(id, at < 0, now)
 	due, done := i.due, i.done
@@ -197,7 +197,7 @@ func (i *issuer) refreshNow(ctx context.Context, id string) error {
 	if !due.After(now) {
 		select {
 		case <-done:
-		case <-time.After(time.Until(due.Add(i.timing.patience))):
+		case <-time.After(time.Until(due.Add(i.timing.maxWait))):
 			return errCannotFetch
 		case <-ctx.Done():
 			return errNotFetched

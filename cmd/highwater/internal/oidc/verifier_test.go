@@ -22,7 +22,7 @@ import (
 type fields = oidctest.Fields
 
 // onDemand makes every unknown key cause a fetch, and nothing else.
-var onDemand = timing{refresh: time.Hour, minRetry: time.Hour, maxRetry: time.Hour, patience: time.Minute}
+var onDemand = timing{refresh: time.Hour, minRetry: time.Hour, maxRetry: time.Hour, maxWait: time.Minute}
 
 // start returns a verifier for one issuer, after its first fetch.
 func start(t *testing.T, issuer *oidctest.Issuer, dir string, timing timing) *Verifier {
@@ -108,7 +108,7 @@ func TestATokenMayStartAMinuteEarlyButEndsOnTime(t *testing.T) {
 
 func TestANewKeyIsFetchedAndAWithdrawnOneRejected(t *testing.T) {
 	issuer, next, limited := oidctest.Start(t), oidctest.NewRSAKey(2048), onDemand
-	limited.demand = 30 * time.Minute
+	limited.minInterval = 30 * time.Minute
 	v := start(t, issuer, t.TempDir(), limited)
 	old := issuer.Token("s", nil)
 	accepts(t, v, old)
@@ -131,7 +131,7 @@ func TestKeysAreRefreshedInTheBackground(t *testing.T) {
 
 func TestUnknownKeysCauseFetchesAtABoundedRate(t *testing.T) {
 	issuer, limited := oidctest.Start(t), onDemand
-	limited.demand = 30 * time.Minute
+	limited.minInterval = 30 * time.Minute
 	v := start(t, issuer, t.TempDir(), limited)
 	expect(t, v, oidctest.NewKey().Sign(issuer.Claims("s", nil)), lease.CodeUnauthenticated, "does not publish")
 	for range 50 {
@@ -140,14 +140,14 @@ func TestUnknownKeysCauseFetchesAtABoundedRate(t *testing.T) {
 	if n := len(issuer.Requests()); n != 4 {
 		t.Errorf("%d requests, want two at the start and two on demand", n)
 	}
-	if due := time.Until((*v.issuers.Load())[issuer.URL].due); due > limited.demand {
+	if due := time.Until((*v.issuers.Load())[issuer.URL].due); due > limited.minInterval {
 		t.Errorf("the deferred fetch is due in %v", due)
 	}
 }
 
 func TestAValidTokenGetsNoFinalRefusalWhileItsFetchIsPostponed(t *testing.T) {
 	issuer, limited := oidctest.Start(t), onDemand
-	limited.demand = 200 * time.Millisecond
+	limited.minInterval = 200 * time.Millisecond
 	v, next := start(t, issuer, t.TempDir(), limited), oidctest.NewKey()
 	expect(t, v, oidctest.NewKey().Sign(issuer.Claims("s", nil)), lease.CodeUnauthenticated, "does not publish")
 	issuer.Publish(next.JWK())
@@ -162,7 +162,7 @@ func TestAValidTokenGetsNoFinalRefusalWhileItsFetchIsPostponed(t *testing.T) {
 
 func TestAClientWithAWrongKeyDoesNotDelayANewKey(t *testing.T) {
 	issuer, limited := oidctest.Start(t), onDemand
-	limited.demand = 30 * time.Minute
+	limited.minInterval = 30 * time.Minute
 	v := start(t, issuer, t.TempDir(), limited)
 	i, wrong := (*v.issuers.Load())[issuer.URL], oidctest.NewKey().Sign(issuer.Claims("s", nil))
 	expect(t, v, wrong, lease.CodeUnauthenticated, "does not publish")
@@ -214,7 +214,7 @@ func TestKeysOutlastEveryKindOfOutageAndARestart(t *testing.T) {
 
 func TestAFrozenIssuerDelaysNoKnownKey(t *testing.T) {
 	issuer, impatient := oidctest.Start(t), onDemand
-	impatient.patience = time.Millisecond
+	impatient.maxWait = time.Millisecond
 	v := start(t, issuer, t.TempDir(), impatient)
 	var frozen atomic.Bool
 	issuer.Override(func(_ http.ResponseWriter, r *http.Request) {

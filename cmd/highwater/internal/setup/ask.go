@@ -19,7 +19,7 @@ func (a Access) LoadTLS() (*tls.Config, error) {
 		return nil, err
 	}
 	fromShell, _ := certs.Read(a.shellCA) // if the bundle is unreadable, a connection that needs it fails later
-	for _, ca := range append(fromShell, a.further...) {
+	for _, ca := range append(fromShell, a.extraCAs...) {
 		config.RootCAs.AddCert(ca)
 	}
 	return config, nil

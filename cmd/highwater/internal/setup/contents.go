@@ -72,8 +72,8 @@ func (u *Update) AccessDuring() Access {
 	if isClusterCA(a.TLS.CA) {
 		a.TLS.CA = own
 	}
-	a.further, _, _ = u.c.trustedCAs() // ignore the error, because Plan has already read the CA file
-	a.further = append(a.further, u.Before.CAs...)
+	a.extraCAs, _, _ = u.c.trustedCAs() // ignore the error, because Plan has already read the CA file
+	a.extraCAs = append(a.extraCAs, u.Before.CAs...)
 	var current []string
 	if key := u.operator.get("API_KEY"); isLiteral(key) {
 		current = append(current, key)
@@ -82,7 +82,7 @@ func (u *Update) AccessDuring() Access {
 	}
 	for _, m := range u.c.members {
 		copied, _ := certs.Read(u.c.path(m.ID, caFile)) // a new node has no copy
-		a.further, current = append(a.further, copied...), union(current, m.settings.get("API_KEY"))
+		a.extraCAs, current = append(a.extraCAs, copied...), union(current, m.settings.get("API_KEY"))
 	}
 	a.APIKeys = slices.DeleteFunc(union(current, a.APIKeys...), func(key string) bool { return key == "" })
 	return a

@@ -21,7 +21,7 @@ var errNoCluster = errors.New("the node belongs to no cluster yet")
 func (u *Update) CheckDropped(views []survey.View) (doubt string, _ error) {
 	current := currentViews(views)
 	if len(current) == 0 {
-		return u.judgeSilence(views)
+		return u.checkDroppedWithoutViews(views)
 	}
 	for _, v := range current {
 		unlisted := slices.DeleteFunc(slices.Clone(v.Nodes), func(n wire.Node) bool { return u.Lists(n.ID, n.ClusterAddr) })
@@ -42,9 +42,9 @@ func (u *Update) CheckDropped(views []survey.View) (doubt string, _ error) {
 	return "", nil
 }
 
-// judgeSilence is CheckDropped for when no node has returned a view. It returns a warning, or an error if one of the
+// checkDroppedWithoutViews is CheckDropped for when no node has returned a view. It returns a warning, or an error if one of the
 // failed requests shows that the cluster still runs.
-func (u *Update) judgeSilence(failures []survey.View) (warning string, _ error) {
+func (u *Update) checkDroppedWithoutViews(failures []survey.View) (warning string, _ error) {
 	dropped := strings.Join(u.Dropped, ", ")
 	var causes []error
 	for _, v := range failures {

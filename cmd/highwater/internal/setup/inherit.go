@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// bequeath gives the new member m the settings and files that it lacks, and on which all earlier members agree.
-func (c *configuration) bequeath(m *member) {
+// inheritShared gives the new member m the settings and files that it lacks, and on which all earlier members agree.
+func (c *configuration) inheritShared(m *member) {
 	earlier := slices.DeleteFunc(slices.Clone(c.members), func(other *member) bool { return other.isNew })
 	if len(earlier) == 0 {
 		return

@@ -171,7 +171,7 @@ func (u *Update) forget(r Request, known []entry) (unknown []string, _ error) {
 // place gives each of the given nodes its address: it moves a node that exists, and adds any other.
 func (c *configuration) place(given []Node) error {
 	for i, n := range given {
-		if err := n.checkBeside(given[:i]); err != nil {
+		if err := n.checkConflicts(given[:i]); err != nil {
 			return err
 		}
 		if m := c.member(n.ID); m != nil && m.Node != n {
@@ -184,7 +184,7 @@ func (c *configuration) place(given []Node) error {
 		}
 	}
 	for i, m := range c.members {
-		if err := m.checkBeside(c.nodes()[:i]); err != nil {
+		if err := m.checkConflicts(c.nodes()[:i]); err != nil {
 			return err
 		}
 		for _, other := range c.members[:i] {

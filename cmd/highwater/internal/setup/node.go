@@ -93,8 +93,8 @@ func (n Node) listener() Node {
 	return n
 }
 
-// checkBeside returns an error if n cannot be in the same cluster as others.
-func (n Node) checkBeside(others []Node) error {
+// checkConflicts returns an error if n cannot be in the same cluster as others.
+func (n Node) checkConflicts(others []Node) error {
 	for _, other := range others {
 		sameHost := n.Host == other.Host || n.onLoopback() && n.listener().Host == other.listener().Host
 		switch {

@@ -57,7 +57,7 @@ func (c *configuration) add(n Node, given []Node) *member {
 		s.set(replaces, strings.Join(ids, ","))
 	}
 	if c.inherit {
-		c.bequeath(m)
+		c.inheritShared(m)
 	}
 	for _, other := range c.members {
 		for _, a := range other.settings.assignments {

@@ -8,7 +8,7 @@ import (
 // Database is what a trace needs from a kind of database.
 type Database interface {
 	// lock returns errRunning if another trace has the lock.
-	lock(ctx context.Context) (held, error)
+	lock(ctx context.Context) (traceLock, error)
 	// check returns the database's name, or why it cannot be traced.
 	check(ctx context.Context) (string, error)
 	// tables lists the application's tables, except temporary ones.

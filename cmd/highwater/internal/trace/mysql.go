@@ -22,26 +22,26 @@ func MySQL(db *sql.DB) Database {
 
 type mysql struct{ pool }
 
-func (m mysql) lock(ctx context.Context) (held, error) {
+func (m mysql) lock(ctx context.Context) (traceLock, error) {
 	var name string
 	if err := m.scan(ctx, "SELECT IFNULL(DATABASE(), '')", &name); err != nil {
-		return held{}, err
+		return traceLock{}, err
 	}
 	if name == "" || name == "fence" {
-		return held{}, lease.BadRequest("TARGET", "must include the application's database")
+		return traceLock{}, lease.BadRequest("TARGET", "must include the application's database")
 	}
 	conn, err := m.db.Conn(ctx)
 	if err != nil {
-		return held{}, err
+		return traceLock{}, err
 	}
 	// The lock waits briefly, because the server may not have noticed yet that the previous trace was killed.
 	lock := fmt.Sprint("fence_trace_", crc32.ChecksumIEEE([]byte(name)))
 	var mine bool
 	if err := conn.QueryRowContext(ctx, "SELECT GET_LOCK(?, 1)", lock).Scan(&mine); err != nil || !mine {
 		conn.Close()
-		return held{}, cmp.Or(err, errRunning)
+		return traceLock{}, cmp.Or(err, errRunning)
 	}
-	return held{ping: conn.PingContext, release: func() { conn.Close(); m.reconnect() }}, nil
+	return traceLock{ping: conn.PingContext, release: func() { conn.Close(); m.reconnect() }}, nil
 }
 
 // check tests the privileges without which a trigger would reject writes, or the log could not be removed.

@@ -27,10 +27,10 @@ const (
 
 // lock holds an advisory lock in a transaction, which pins a pooler's connection. The transaction has no snapshot, so
 // it does not delay VACUUM or CREATE INDEX CONCURRENTLY.
-func (p postgres) lock(ctx context.Context) (held, error) {
+func (p postgres) lock(ctx context.Context) (traceLock, error) {
 	tx, err := p.db.BeginTx(ctx, nil)
 	if err != nil {
-		return held{}, err
+		return traceLock{}, err
 	}
 	// The lock waits briefly, because the server may not have noticed yet that the previous trace was killed.
 	_, err = tx.ExecContext(ctx, p.setup+`; SET LOCAL lock_timeout = '1s';
@@ -43,9 +43,9 @@ func (p postgres) lock(ctx context.Context) (held, error) {
 		if errors.As(err, &server) && server.SQLState() == "55P03" {
 			err = errRunning
 		}
-		return held{}, err
+		return traceLock{}, err
 	}
-	return held{
+	return traceLock{
 		ping:    func(ctx context.Context) error { _, err := tx.ExecContext(ctx, "SELECT 1"); return err },
 		release: func() { tx.Rollback() },
 	}, nil

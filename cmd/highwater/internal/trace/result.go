@@ -37,8 +37,8 @@ type Write struct {
 	Statement string   `json:"statement,omitempty"`
 }
 
-// doubt records a reason why the trace may have missed writes, unless cause is nil.
-func (r *Result) doubt(cause error) {
+// addCause records a reason why the trace may have missed writes, unless cause is nil.
+func (r *Result) addCause(cause error) {
 	if cause != nil {
 		r.Causes = append(r.Causes, cause.Error())
 	}
@@ -60,7 +60,7 @@ func (r *Result) add(w Write) {
 func (r *Result) conclude() {
 	slices.SortStableFunc(r.Writes, func(a, b Write) int { return cmp.Compare(a.Table, b.Table) })
 	if len(r.Writes) == 0 && len(r.Causes) == 0 {
-		r.doubt(errors.New("nothing was written; check that the job uses this database, has work to do, and commits"))
+		r.addCause(errors.New("nothing was written; check that the job uses this database, has work to do, and commits"))
 	}
 	switch {
 	case slices.ContainsFunc(r.Writes, func(w Write) bool { return w.WithoutToken > 0 }):

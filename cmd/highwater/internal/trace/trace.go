@@ -53,11 +53,11 @@ func Run(ctx context.Context, d Database, o Options) (Result, error) {
 		return Result{}, err
 	}
 	if err := t.addTriggers(ctx); err != nil {
-		t.result.doubt(err)
+		t.result.addCause(err)
 	} else {
-		t.result.doubt(o.Watch(len(t.watched), lost))
-		t.result.doubt(stopPinging())
-		t.result.doubt(t.compareTables(lasting))
+		t.result.addCause(o.Watch(len(t.watched), lost))
+		t.result.addCause(stopPinging())
+		t.result.addCause(t.compareTables(lasting))
 	}
 	t.finish(lasting)
 	return t.result, nil
@@ -133,22 +133,22 @@ func (t *trace) compareTables(ctx context.Context) error {
 	for _, was := range t.before {
 		at := slices.IndexFunc(after, func(x table) bool { return x.name == was.name })
 		if at < 0 {
-			t.result.doubt(fmt.Errorf("%s was dropped or renamed", was.name))
+			t.result.addCause(fmt.Errorf("%s was dropped or renamed", was.name))
 			continue
 		}
 		switch now := after[at]; {
 		case was.triggers == "":
-			t.result.doubt(fmt.Errorf("%s could not be watched: %s; --ignore leaves it out",
+			t.result.addCause(fmt.Errorf("%s could not be watched: %s; --ignore leaves it out",
 				was.name, cmp.Or(was.obstacle, "it was created while the trace started")))
 		case now.triggers != was.triggers:
-			t.result.doubt(fmt.Errorf("%s was dropped and created again, or its triggers were changed", was.name))
+			t.result.addCause(fmt.Errorf("%s was dropped and created again, or its triggers were changed", was.name))
 		case now.storage != was.storage:
 			t.result.add(Write{Table: was.name, Operation: truncate, WithoutToken: 1})
 		}
 		after = slices.Delete(after, at, at+1)
 	}
 	for _, x := range after {
-		t.result.doubt(fmt.Errorf("%s was created, so its writes were not seen", x.name))
+		t.result.addCause(fmt.Errorf("%s was created, so its writes were not seen", x.name))
 	}
 	_, err = t.check(ctx)
 	return err
@@ -157,12 +157,12 @@ func (t *trace) compareTables(ctx context.Context) error {
 // finish removes the triggers before it reads the log, because the removal waits for the open transactions.
 func (t *trace) finish(ctx context.Context) {
 	err := removeTriggers(ctx, t)
-	t.result.doubt(t.readLog(ctx))
+	t.result.addCause(t.readLog(ctx))
 	if err == nil {
 		err = t.exec(ctx, t.dropLog()...)
 	}
 	if err != nil {
-		t.result.doubt(fmt.Errorf("the trace could not be removed: %w; end all open transactions, and run it again", err))
+		t.result.addCause(fmt.Errorf("the trace could not be removed: %w; end all open transactions, and run it again", err))
 	}
 	t.result.conclude()
 }
@@ -196,14 +196,14 @@ func (t *trace) readLog(ctx context.Context) error {
 	return nil
 }
 
-// held is the lock that excludes other traces. It ends with the process.
-type held struct {
+// traceLock is the lock that excludes other traces. It ends with the process.
+type traceLock struct {
 	ping    func(context.Context) error
 	release func()
 }
 
 // keepAlive pings the lock's connection every second, and closes lost if a ping fails. stop pings a last time.
-func (h held) keepAlive() (lost <-chan struct{}, stop func() error) {
+func (h traceLock) keepAlive() (lost <-chan struct{}, stop func() error) {
 	stopping, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	var err error
