@@ -39,11 +39,14 @@ func check(ctx context.Context, c connection, m *machine, offered *deb, progress
 			return err
 		}
 	}
-	if isTooOld(m.check.version) { // skip the check; whyTooOld reports the old version in the plan
+	// A binary that is too old cannot run the check. The plan reports its version instead; see whyTooOld.
+	if isTooOld(m.check.version) {
 		return nil
 	}
 	output, err := c.run(ctx, call{script: "check", input: archive(pick(m.want, m.outdated()))})
-	if failed, ok := errors.AsType[*scriptError](err); ok && !m.isBlank() { // keep the machine usable, so that revoked API keys are removed
+	// If the check script fails on a configured machine, record the failure but return no error. An error would exclude
+	// the machine from the run, and it would keep any revoked API keys.
+	if failed, ok := errors.AsType[*scriptError](err); ok && !m.isBlank() {
 		m.check.failure, m.check.broken = failed.Error(), true
 		return nil
 	} else if err == nil {

@@ -29,7 +29,7 @@ type directory struct {
 	update  *setup.Update
 	record  directoryRecord
 	lineage lostquorum.Lineage
-	stored  setup.Files // the record and lineage files as stored, by file name; nil before the first run
+	stored  setup.Files // the files of the fields record and lineage as they are on disk, by name; nil before the first run
 	// changed means that the run has written to the directory.
 	changed bool
 }
@@ -77,7 +77,7 @@ func (d *directory) lists(id string) bool {
 	return false
 }
 
-// load reads a record from the directory. If the file does not exist, into stays unchanged.
+// load decodes the named JSON file of the cluster's directory. If the file does not exist, into stays unchanged.
 func load[R directoryRecord | lostquorum.Lineage](d *directory, name string, into *R) error {
 	path := filepath.Join(d.path, name)
 	content, err := os.ReadFile(path)
@@ -97,8 +97,8 @@ func load[R directoryRecord | lostquorum.Lineage](d *directory, name string, int
 	return nil
 }
 
-// readRecord loads the directory's record. If there is no record yet, it creates one that has the checksums of the
-// nodes' present files.
+// readRecord loads applied.json, in which apply remembers its earlier runs. Before the first run, it starts a new
+// record with the checksums of the nodes' present files.
 func (d *directory) readRecord() error {
 	d.record = directoryRecord{Version: versioned.Version, Adopted: map[string]checksums{}}
 	for id, files := range d.nodes {
@@ -128,7 +128,8 @@ func (d *directory) checkDropped(ctx context.Context, c *nodeapi.Cluster, remove
 	if err != nil {
 		return err
 	}
-	u := *d.update // use a copy, because CheckDropped adds warnings that the plan makes redundant
+	// Check a copy of the update, to discard the warnings that CheckDropped adds. The plan already says the same.
+	u := *d.update
 	doubt, err := u.CheckDropped(withoutRemoved(views, removed, d.update.Lists))
 	if doubt != "" {
 		return hint.With(errors.New(doubt), "if every node is stopped, make that change with highwater init --update, and then apply it")
@@ -139,9 +140,11 @@ func (d *directory) checkDropped(ctx context.Context, c *nodeapi.Cluster, remove
 	return err
 }
 
-// withoutRemoved returns the nodes' views of the cluster without the removed nodes. It changes a view only if at least
-// three healthy voters stay in the member lists. This lets one run remove the old half of a cluster once the new half
-// serves.
+// withoutRemoved returns the nodes' views of the cluster as if the nodes in removed had already left. It changes a view
+// only if at least three healthy voters stay in the member lists.
+//
+// The check for a split brain needs a majority of the members to stay. By not counting the removed nodes, one run can
+// remove the old half of a cluster once the new half serves.
 func withoutRemoved(views []survey.View, removed []string, lists func(id, clusterAddr string) bool) []survey.View {
 	views = slices.Clone(views)
 	for i, v := range views {
@@ -162,7 +165,9 @@ func withoutRemoved(views []survey.View, removed []string, lists func(id, cluste
 
 // commit writes the record and then the update, unless the directory has changed since it was read.
 func (d *directory) commit() error {
-	nodes, _ := setup.ReadNodes(d.path) // after an error, the comparison below fails
+	// Read the directory again to detect concurrent edits. A read error needs no handling, because the comparison then
+	// fails.
+	nodes, _ := setup.ReadNodes(d.path)
 	stored := setup.Files{}
 	for name := range d.stored {
 		stored[name], _ = os.ReadFile(filepath.Join(d.path, name))
@@ -174,7 +179,9 @@ func (d *directory) commit() error {
 	if err := d.saveRecord(); err != nil {
 		return err
 	}
-	if len(d.lineage.Abandoned) > 0 { // save the abandoned addresses first, because the update deletes them from the settings
+	// Save the addresses that nodes have left during a recovery before the update deletes them from the settings. A
+	// repeated run must still check that no node runs there.
+	if len(d.lineage.Abandoned) > 0 {
 		if err := d.saveLineage(); err != nil {
 			return err
 		}
@@ -183,9 +190,9 @@ func (d *directory) commit() error {
 	return d.update.Apply()
 }
 
-// addRevision adds the ID of a run to the directory's record. The caller must save the record before it gives any
-// machine that revision. Otherwise, after an interruption, the machine would be ahead of the directory, which the next
-// run would refuse as outdated.
+// addRevision adds a run's ID, called a revision, to the directory's list of runs. The caller must save that list
+// before it writes the revision to any machine. Otherwise, after an interruption, a machine would have a revision that
+// the directory lacks, and the next run would refuse the directory as outdated.
 func (d *directory) addRevision(revision string) {
 	if !slices.Contains(d.record.Revisions, revision) {
 		d.record.Revisions = append(d.record.Revisions, revision)

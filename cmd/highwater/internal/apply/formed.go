@@ -12,7 +12,8 @@ import (
 
 // HasFormed reports whether a directory has a record which says that its cluster has existed.
 func HasFormed(dir string) bool {
-	content, _ := os.ReadFile(filepath.Join(dir, directoryRecordFile)) // only apply requires an intact record
+	// Treat a missing or corrupt file as "not formed". highwater apply reports corruption when it loads the file.
+	content, _ := os.ReadFile(filepath.Join(dir, directoryRecordFile))
 	record, err := versioned.Decode[directoryRecord](content)
 	return err == nil && record.Formed
 }
@@ -30,13 +31,15 @@ func (f *facts) isMarkedFormed() bool {
 	return slices.ContainsFunc(f.machines, func(m *machine) bool { return saysFormed(m.want) || saysFormed(m.have) })
 }
 
-// hasHadLeader reports whether this run or an earlier one has seen a leader. Until then, the founders may still need
-// to form the cluster.
+// hasHadLeader reports whether this run or an earlier run has seen a leader. Until then, the first nodes may still need
+// to form the cluster, and must not get HIGHWATER_FORMED.
 func (r *Run) hasHadLeader() bool { return r.cluster.HasLeader() || r.dir.record.FeatureLevel > 0 }
 
-// markDirectory sets HIGHWATER_FORMED in the directory, so that lost disks do not lead to a second cluster. lacksFormed
-// finds the machines that need the setting too. The setting only records a fact, so no plan shows it, and a machine gets
-// it even while its other new settings wait for a restart.
+// markDirectory sets HIGHWATER_FORMED in each node's settings in the cluster's directory. The setting keeps nodes that
+// have lost their disks from forming a second cluster.
+//
+// The machines that lack the setting get it too; see lacksFormed. It needs no restart, so no plan shows it, and it is
+// copied even while a machine's other new settings wait for a restart.
 func (r *Run) markDirectory() error {
 	changed, err := setup.MarkFormed(r.dir.path)
 	r.dir.changed = r.dir.changed || changed

@@ -5,11 +5,12 @@ import (
 	"slices"
 )
 
-// keepRollbackPossible leaves out the steps after which the feature level would rise, unless the request allows that. If
-// such a step is a removal, it refuses the run.
+// keepRollbackPossible removes from the plan each step that would let the cluster's feature level rise, unless the user
+// gave --raise-feature-level. If such a step is a removal, it refuses the run. After the level has risen, the older
+// release can no longer be run.
 //
-// The level rises once every member responds and supports a higher level. A member therefore holds the level back if it runs
-// an old binary, or does not run. Restarting, starting or removing the last such member makes a rollback impossible.
+// The level rises by itself once every member responds and supports a higher level. So a member blocks the rise while
+// it runs an old binary or is stopped. The steps at issue restart, start or remove the last such member.
 func (p *planner) keepRollbackPossible() {
 	level := p.featureLevel()
 	// If no run has recorded the feature level and no node responds, assume the highest level that every installed binary
@@ -27,8 +28,8 @@ func (p *planner) keepRollbackPossible() {
 		return
 	}
 
-	// levelBlockers are the members that are certain to keep the feature level from rising. A machine that cannot be inspected may
-	// return with a newer binary.
+	// levelBlockers are the members that are certain to keep the feature level from rising. A machine that cannot be
+	// inspected is not among them, because it may return with a newer binary.
 	levelBlockers := map[string]bool{}
 	for _, m := range slices.Concat(p.updatable(), usable(p.leaving)) {
 		isMember := p.cluster.IsMember(m.id) || !p.cluster.Exists() && m.hasData
@@ -40,8 +41,8 @@ func (p *planner) keepRollbackPossible() {
 		p.refuseLateJoins(level, levelBlockers)
 		return
 	}
-	// raises reports whether a step would let the feature level rise, and so must be left out. Otherwise, it updates levelBlockers
-	// for the time after the step.
+	// raises reports whether a step on m would let the feature level rise, and so must be dropped from the plan. If the
+	// step can stay, raises records in levelBlockers whether m still blocks the rise afterwards.
 	raises := func(m *machine, verb string, holdsAfterwards bool) bool {
 		mayHold := levelBlockers[m.id] || m.failure != "" && p.cluster.IsMember(m.id)
 		isLast := len(levelBlockers) == 0 || len(levelBlockers) == 1 && levelBlockers[m.id]
@@ -62,7 +63,8 @@ func (p *planner) keepRollbackPossible() {
 		}
 		return false
 	}
-	staying := map[string]bool{} // the members whose removal is left out, so that their successors cannot join
+	// staying has the members whose removal was dropped from the plan. Their replacements must not be started either.
+	staying := map[string]bool{}
 	p.drop(func(s step) bool {
 		switch s.action {
 		case actEvict, actRemove:
@@ -77,8 +79,9 @@ func (p *planner) keepRollbackPossible() {
 	})
 }
 
-// refuseLateJoins refuses to start an empty node whose binary supports only the present level, after the last of the members
-// that hold the level back is gone. The level would have risen by then, so the node could not join.
+// refuseLateJoins refuses a plan in which the feature level would rise before a new node with an old binary has joined,
+// because that node could then not join. levelBlockers are the members that keep the level from rising at the start of
+// the plan.
 func (p *planner) refuseLateJoins(level int, levelBlockers map[string]bool) {
 	for _, s := range p.steps {
 		switch {

@@ -9,14 +9,15 @@ import (
 	"github.com/highwater/highwater/internal/version"
 )
 
-// isTooOld reports whether a version is before [version.Oldest]. An unknown version is not, so its binary gets the ordinary
-// check.
+// isTooOld reports whether v is older than [version.Oldest]. It reports false for "", which is an unknown version.
 func isTooOld(v string) bool { return v != "" && version.TooOld(v) }
 
 // whyTooOld returns why a machine cannot use the binary that its next start would have, or "".
 func (f *facts) whyTooOld(m *machine) string {
 	switch {
-	case !isTooOld(m.check.version), m.check.failure != "": // after a failed upload, m.check.version is not the package's version
+	// Report nothing if the version is recent enough, or if the check has failed. After a failed upload,
+	// m.check.version is not the version of the package.
+	case !isTooOld(m.check.version), m.check.failure != "":
 		return ""
 	case f.Package != "":
 		return fmt.Sprintf("--package: must have %s or later, not %s", version.Oldest, m.check.version)
@@ -40,10 +41,12 @@ func (f *facts) runningTooOld() map[string]string {
 	return old
 }
 
-// refuseMixedReleases refuses a plan that starts a node while another runs a release with which it would not work.
+// refuseMixedReleases refuses a plan that would start a supported release while another node still runs a release
+// before [version.Oldest], because the two would not work together.
 func (p *planner) refuseMixedReleases() {
 	old := p.runningTooOld()
-	for _, s := range p.with(actStart) { // ignore nodes that are started: these steps run together, and first stop any old process
+	// Ignore old processes on the nodes of actStart steps. Those steps run together, and stop all such processes first.
+	for _, s := range p.with(actStart) {
 		delete(old, s.id)
 	}
 	for _, s := range p.steps {

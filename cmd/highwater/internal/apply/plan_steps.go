@@ -13,11 +13,13 @@ type action int
 const (
 	// actUpdate writes the directory. Every plan begins with it.
 	actUpdate action = iota
-	// actCopy gives a machine its files and its record. These steps run at once.
+	// actCopy copies changed files to a machine, and updates the machine's record of them. All such steps run
+	// concurrently.
 	actCopy
 	// actEnable enables the service of a node that runs, but would not start after a reboot.
 	actEnable
-	// actEvict removes a member that does not serve, so that it neither holds a successor's ID nor counts for the quorum.
+	// actEvict removes a member that is down, before any node is started. That frees its ID for a replacement, and
+	// keeps it from counting toward the quorum.
 	actEvict
 	// actStart starts a member, or a founder of a new cluster. These steps run at once, because no node serves without a
 	// quorum.
@@ -33,10 +35,11 @@ const (
 type step struct {
 	action   action
 	*machine // nil for actUpdate
-	// names are the files that an actCopy step copies. Without any, the step only updates the machine's record.
+	// names are the files that an actCopy step copies. If there are none, the step only updates the machine's record of
+	// its files' checksums.
 	names []string
-	// replaced means that the removed member's successor uses the same machine, so the service is not stopped or
-	// disabled.
+	// replaced means that this removal is part of --replace. A new node will run on the same machine, so the service is
+	// not stopped or disabled.
 	replaced bool
 	// reasons say why the node is restarted.
 	reasons []string

@@ -53,7 +53,8 @@ func (p *plan) node(f *facts, m *machine) Node {
 		n.VersionBefore = cmp.Or(member.Version, n.VersionBefore)
 	}
 	n.VersionAfter = n.VersionBefore
-	// The checked version is that of the binary on the PATH, so it does not apply if the unit runs another binary.
+	// A node that is started gets the version of the binary on the PATH, or of --package. If its systemd unit runs
+	// another binary, that version does not apply.
 	if p.has(m.id, actStart, actJoin, actRestart) && (m.unitBinary == "" || m.unitBinary == m.binary || f.Package != "") {
 		n.VersionAfter = m.check.version
 	}

@@ -4,8 +4,9 @@ import (
 	"slices"
 )
 
-// These are the files of two records, one in the cluster's directory and one on each machine. With them, a run can tell an
-// intended change from an outdated copy of the directory, and from an edit on a machine. Neither holds a secret.
+// apply remembers its runs in two files: directoryRecordFile in the cluster's directory, and machineRecordFile on each
+// machine. By comparing them, a run detects an outdated copy of the directory, or an edit on a machine. Neither file
+// holds a secret.
 const (
 	directoryRecordFile = "applied.json"
 	machineRecordFile   = ".applied"
@@ -14,8 +15,8 @@ const (
 // directoryRecord is what apply remembers about its earlier runs. It is kept in the cluster's directory.
 type directoryRecord struct {
 	Version int `json:"version"`
-	// Revisions name the runs that have changed a machine from this directory. Each revision is listed here before any
-	// machine's record has it.
+	// Revisions are the IDs of the runs that have changed a machine from this directory. An ID is saved here before it
+	// is written to any machine, so a machine with an unlisted ID shows that this directory is outdated.
 	Revisions []string `json:"revisions"`
 	// Formed means that the cluster has existed, so --new-cluster would form a second one.
 	Formed bool `json:"formed"`
@@ -23,12 +24,12 @@ type directoryRecord struct {
 	FeatureLevel int `json:"feature_level"`
 	// Hosts has each node's host, by node ID. It includes removed nodes, so that an interrupted removal can be finished.
 	Hosts map[string]string `json:"hosts"`
-	// Adopted has the checksums of the nodes' files before the first run. A machine without a record of its own should have
-	// those files.
+	// Adopted has the checksums that the nodes' files had before the first run of apply, by node ID. A machine to which
+	// apply has never written is expected to have those files.
 	Adopted map[string]checksums `json:"adopted"`
 }
 
-// machineRecord is what apply remembers about one machine. It is kept beside the node's settings.
+// machineRecord is what apply remembers about one machine. It is stored on that machine, next to the node's settings.
 type machineRecord struct {
 	Version  int       `json:"version"`
 	Revision string    `json:"revision"`

@@ -54,8 +54,9 @@ func (r *Run) listGivenUp() {
 	r.cluster.Nodes = slices.DeleteFunc(slices.Clone(r.cluster.Nodes), func(n nodeapi.Endpoint) bool { return slices.Contains(f.Recovery.Lost, n.ID) })
 }
 
-// probeGivenUp returns why some of the lost or abandoned machines may not be lost. justDialed means that ssh has just
-// tried the lost machines, so it does not try them again.
+// probeGivenUp checks the addresses of the machines that the user has declared lost, or that nodes have moved away
+// from. It returns a message for each address at which a node may still run. If justDialed is set, ssh has just failed
+// to reach the lost machines, and is not tried on them again.
 func (r *Run) probeGivenUp(ctx context.Context, justDialed bool) []string {
 	all := slices.Concat(r.facts.lost, r.facts.lineage.Abandoned)
 	reasons := make([]string, len(all))
@@ -72,8 +73,9 @@ func (r *Run) probeGivenUp(ctx context.Context, justDialed bool) []string {
 	return slices.DeleteFunc(reasons, func(reason string) bool { return reason == "" })
 }
 
-// probe returns why a node may still run at its lost or abandoned address, or "". It also tries ssh, because a firewall
-// may hide the node's ports from the operator.
+// probe checks an address that a node is supposed to have left permanently. It returns why the node may still run
+// there, or "". Besides the node's ports, it tries an ssh login, because a firewall may hide those ports from the
+// operator.
 func (r *Run) probe(ctx context.Context, g lostquorum.GivenUp, logIn func() (_ *machine, failure string)) string {
 	const problem = "%s is not lost, because %s: shut that machine down permanently"
 	const orStranger = ". If it is somebody else's, add --stranger %[1]s"

@@ -15,7 +15,9 @@ import (
 func (r *Run) markReplaced(ctx context.Context) error {
 	h := r.facts.lineage
 	ids := slices.Clone(h.Clusters)
-	for _, m := range r.facts.machines { // keep the IDs from a recovery by hand, which the lineage lacks
+	// Keep the IDs that HIGHWATER_REPLACES already has. If they come from a recovery by hand, apply has no other record
+	// of them.
+	for _, m := range r.facts.machines {
 		ids = append(ids, setup.Replaced(m.want[settingsFile])...)
 	}
 	slices.Sort(ids)
@@ -44,7 +46,8 @@ func (r *Run) markReplaced(ctx context.Context) error {
 	})
 }
 
-// withReplaced returns a node's files with what markReplaced has written since the directory was read.
+// withReplaced returns a node's files with the value of HIGHWATER_REPLACES that this run has written, if any. The files
+// that were read at the start of the run lack that value.
 func (r *Run) withReplaced(files setup.Files) setup.Files {
 	if len(r.replaced) > 0 {
 		files = maps.Clone(files)

@@ -132,7 +132,9 @@ func (r machineSite) StartNewCluster(ctx context.Context) error {
 	if err := r.markReplaced(ctx); err != nil {
 		return err
 	}
-	if founds { // empty nodes need the setting, whereas highwater recover stores the pause in the data
+	// Empty nodes that form a new cluster need HIGHWATER_PAUSED to start paused. A node that highwater recover has
+	// prepared does not, because its data directory stores the pause.
+	if founds {
 		if err := r.setPause(ctx, []byte("HIGHWATER_PAUSED=true\n")); err != nil {
 			return err
 		}
@@ -181,7 +183,8 @@ func (r machineSite) StartOthers(ctx context.Context) error {
 // PrepareResume removes HIGHWATER_PAUSED from the machines' settings, so that no restart pauses a node again.
 func (r machineSite) PrepareResume(ctx context.Context) error {
 	if !r.cluster.Grants() {
-		if reasons := r.probeGivenUp(ctx, false); len(reasons) > 0 { // probe again: the user may have taken long to confirm
+		// Check again that no lost machine has returned, because the user may have taken a long time to confirm.
+		if reasons := r.probeGivenUp(ctx, false); len(reasons) > 0 {
 			return lostquorum.StaysPaused(errors.New(strings.Join(reasons, "; ")))
 		}
 	}

@@ -28,7 +28,8 @@ func (p *planner) listRevoked() {
 
 func (m *machine) hasRevokedKey() bool { return keysOnlyIn(m.have, m.want, "") != nil }
 
-// planRevocation plans the removal of revoked API keys, which is all that a run does after a failed check.
+// planRevocation makes the fallback plan for when the new files have failed their check on the machines. That plan only
+// removes revoked API keys from the machines' auth files.
 func (p *planner) planRevocation() {
 	p.leave("only API keys are revoked, because a check has failed")
 	p.undone = append(p.undone, p.failedChecks...)
@@ -39,8 +40,9 @@ func (p *planner) planRevocation() {
 	p.listRevoked()
 }
 
-// withOnlyRevocations returns want with an auth file that needs no check. That file has only lines which the node accepts
-// already, and the keys that an update issues, which every release can read.
+// withOnlyRevocations returns the files in want, with an auth file that is safe to copy without testing it on the
+// machine. That file keeps the machine's own lines, from have, for the keys that want still lists. It adds only newly
+// generated operator and join keys, whose lines every release can read.
 func withOnlyRevocations(have, want setup.Files) setup.Files {
 	var content []byte
 	keep := func(from, others setup.Files, wanted func(name string, shared bool) bool) {
@@ -57,7 +59,9 @@ func withOnlyRevocations(have, want setup.Files) setup.Files {
 	keep(want, have, func(name string, shared bool) bool {
 		return !shared && (name == setup.OperatorKey || name == setup.JoinKey)
 	})
-	if content == nil { // a node would refuse an empty auth file, and keep its keys
+	// No line is left. Use the full auth file instead, because a node would refuse an empty file and keep its revoked
+	// keys.
+	if content == nil {
 		return want
 	}
 	want = maps.Clone(want)
@@ -73,8 +77,8 @@ func (r *Run) adjustKeys(context.Context) error {
 	// A recovery rotates the join key, so that a lost machine cannot join again, unless an unfinished attempt has already
 	// rotated it.
 	recovers := f.Recovery != nil && !f.forRecovery().Continues() && !f.lineage.Recovery.IsRepeatable()
-	// A replacement also rotates the join key, because the lost disk has a copy. It does so only until the successor has
-	// data.
+	// --replace also rotates the API key with which nodes join, because the lost disk has a copy of that key. Once the
+	// new node has data, repeating the command does not rotate the key again.
 	isReplaced := func(m *machine) bool { return slices.Contains(f.Replace, m.id) && !m.hasData }
 	if recovers || slices.ContainsFunc(f.leaving, r.leavesWithJoinKey) || slices.ContainsFunc(usable(f.machines), isReplaced) {
 		return r.rotateJoinKey()

@@ -34,16 +34,18 @@ const (
 	packageTimeout = 10 * time.Minute
 )
 
-// keepAliveInterval is far below the silence after which remote/session.sh ends. An upload reports its progress at the same
-// interval.
+// keepAliveInterval is how often a session sends a keep-alive. It must stay far below the idle timeout of
+// remote/session.sh. An upload reports its progress at the same interval.
 const keepAliveInterval = 5 * time.Second
 
 var errNoResponse = errors.New("no response")
 
-// connection runs scripts on one machine, and stays open for a whole run. So the machine that was inspected is the one that
-// is changed, and its lock cannot outlive the run. It is not safe for concurrent use.
+// connection runs scripts on one machine, and holds that machine's lock. It is not safe for concurrent use.
+//
+// One connection stays open for a whole run. That ensures that the run changes the same machine that it has inspected,
+// and that the lock ends with the run.
 type connection interface {
-	// run returns what the script has printed, also with a *scriptError.
+	// run runs a script and returns its output. It also returns the output if the error is a *scriptError.
 	run(context.Context, call) (string, error)
 	close()
 }
@@ -123,7 +125,8 @@ func connect(ctx context.Context, command []string) (*session, error) {
 	case err == nil:
 		go s.keepAlive(life)
 	default:
-		s.end() // exchange has not ended the session if ctx ended before it began
+		// End the session, which is still open if ctx was cancelled before the greeting was requested.
+		s.end()
 	}
 	return s, err
 }

@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// kubectl exec can drop the output that is still on its way when the process in the pod exits. So the process that sends a
-// file reports the length on stderr, and exits only when its input ends, which the receiver causes once it has that many
-// bytes.
+// kubectl exec can lose output that is still in transit when the process in the pod exits. So a download has a
+// handshake. The sender reports the file's length on stderr, and then waits for the end of its stdin. The receiver
+// closes that stdin once it has received that many bytes.
 
 const lengthLine = "sent %d bytes\n"
 
@@ -59,7 +59,8 @@ func (d *download) isComplete() bool {
 	return bytes.Contains(d.stderr.Bytes(), fmt.Appendf(nil, lengthLine, d.stdout.Len()))
 }
 
-// downloadStream collects stdout or stderr, either of which can be the last to arrive.
+// downloadStream collects the stdout or the stderr of a download. Both check for completion after each write, because
+// the file's last byte and the line with its length can arrive in either order.
 type downloadStream struct {
 	*download
 	buffer *bytes.Buffer

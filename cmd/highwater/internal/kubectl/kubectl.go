@@ -44,7 +44,8 @@ func (e *ExitError) Error() string {
 	return cmp.Or(oneLine(e.Stderr), fmt.Sprint("exit code ", e.Code))
 }
 
-// failure is what kubectl has printed, and one of the errors above, or nil.
+// failure is the error of a failed kubectl command. text is what kubectl has printed. kind is the matching sentinel
+// error, such as [ErrForbidden], or nil.
 type failure struct {
 	text string
 	kind error
@@ -60,8 +61,9 @@ type Client struct {
 
 type object = map[string]any
 
-// pinnedFlags has, for each verb, kubectl's own defaults of the flags that decide which objects a call sees, and whether
-// and how it changes them. A kuberc can set other defaults. It stays in force, because it can also restrict credential plugins.
+// pinnedFlags has, for each kubectl verb, the flags that are always passed with kubectl's built-in defaults. A user's
+// kuberc file could otherwise change which objects a call sees, or whether and how it changes them. The kuberc is not
+// disabled instead, because it can also restrict credential plugins.
 var pinnedFlags = map[string][]string{
 	"get":    {"--all-namespaces=false", "--selector=", "--field-selector=", "--watch=false"},
 	"create": {"--dry-run=none", "--selector=", "--edit=false"},

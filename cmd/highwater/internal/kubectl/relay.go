@@ -14,8 +14,9 @@ import (
 	"sync"
 )
 
-// A relay carries HTTP/2 without TLS over one kubectl exec. Its end in the pod adds the pod's own API key, and verifies
-// the node. So no secret leaves Kubernetes, and the operator's machine needs no route to the pods.
+// A relay reaches a node's API by carrying HTTP/2 without TLS over one kubectl exec. A process in the pod receives the
+// requests, adds the pod's API key, and forwards them to the node, whose certificate it verifies. So no secret leaves
+// Kubernetes, and the operator's machine needs no route to the pods.
 
 // relayReady is the path at which the relay itself responds.
 const relayReady = "/relay"
@@ -43,7 +44,9 @@ func (c Client) Relay(ctx context.Context, pod string) (*http.ClientConn, error)
 	}
 	exited := make(chan error, 1)
 	go func() {
-		if _, err := io.Copy(stdin, theirs); err == nil { // after an error, kubectl is exiting; let it finish its message
+		// Kill kubectl when the caller closes the relay. After a copy error, kubectl is already exiting, so let it
+		// finish printing its error message.
+		if _, err := io.Copy(stdin, theirs); err == nil {
 			kill()
 		}
 	}()

@@ -19,11 +19,11 @@ type StatefulSet struct {
 	Generation           int // rises with each change of the spec
 	Annotations          map[string]string
 	Replicas             int
-	// DeletesClaims means that a scale-down deletes the claims of the pods that it removes.
+	// DeletesClaims means that a scale-down deletes the PersistentVolumeClaims of the pods that it removes.
 	DeletesClaims bool
-	// ReadsReplaced means that the pods get HIGHWATER_REPLACES from [Client.SetReplaced]. Otherwise, OwnReplaced has any
-	// value that the pod template sets itself, and HidesReplaced means that the template takes the value from another
-	// object.
+	// These fields say where the pod template gets HIGHWATER_REPLACES. ReadsReplaced means from the ConfigMap that
+	// [Client.SetReplaced] writes. HidesReplaced means from another object, so the value is unknown. OwnReplaced has
+	// the cluster IDs if the template sets them directly.
 	ReadsReplaced, HidesReplaced bool
 	OwnReplaced                  []string
 
@@ -104,7 +104,8 @@ func (c Client) StatefulSet(ctx context.Context) (StatefulSet, error) {
 type Change struct {
 	Annotations map[string]string // the annotations to set; all others stay
 	Replicas    int
-	// ReadReplaced edits the template, so that StatefulSet.ReadsReplaced holds.
+	// ReadReplaced edits the pod template to take HIGHWATER_REPLACES from the ConfigMap that [Client.SetReplaced]
+	// writes.
 	ReadReplaced bool
 }
 
@@ -155,8 +156,8 @@ func (c Client) Replaced(ctx context.Context) ([]string, error) {
 	return splitIDs(found.Data[replacesSetting]), err
 }
 
-// SetReplaced writes the ConfigMap NAME-replaces. No release contains it and nothing owns it, so it outlasts upgrades and
-// rollbacks.
+// SetReplaced stores ids as HIGHWATER_REPLACES in the ConfigMap NAME-replaces, where NAME is the StatefulSet's name.
+// The ConfigMap has no owner and belongs to no Helm release, so it outlasts upgrades and rollbacks.
 func (c Client) SetReplaced(ctx context.Context, set StatefulSet, ids []string) error {
 	// These annotations keep Argo CD from deleting the ConfigMap, which has the release's labels but is not in the chart.
 	keep := object{"argocd.argoproj.io/sync-options": "Prune=false", "argocd.argoproj.io/compare-options": "IgnoreExtraneous"}

@@ -19,8 +19,8 @@ import (
 
 var errPodDoesNotRun = errors.New("its pod does not run")
 
-// podAPI is a [nodeapi.API] that takes the names of pods in place of URLs. It reaches each pod through a relay over
-// kubectl exec, which the last call of Ask has opened.
+// podAPI is a [nodeapi.API] that takes the names of pods in place of URLs. It tunnels the requests to each pod through
+// kubectl exec. Only Ask opens these tunnels, called relays, so call Ask before the other methods.
 type podAPI struct {
 	nodeapi.HTTP
 	kubectl kubectl.Client
@@ -32,7 +32,7 @@ func newPodAPI(c kubectl.Client) *podAPI {
 	a.Config = func(pods []string) client.Config {
 		config := client.Config{APIKey: "relayed", HTTP: &http.Client{Transport: a}} // a dummy key, so that no local API key is read
 		for _, pod := range pods {
-			config.Endpoints = append(config.Endpoints, "http://localhost/"+pod) // a name that is never looked up
+			config.Endpoints = append(config.Endpoints, "http://localhost/"+pod) // RoundTrip routes by the path and never dials this host
 		}
 		return config
 	}
@@ -68,7 +68,8 @@ func (a *podAPI) Ask(ctx context.Context, access setup.Access, pods []string) ([
 		if a.relay(pod) == nil {
 			opening.Go(func() {
 				if failures[i] = a.open(ctx, pod, list); failures[i] != nil {
-					_ = nodeapi.Sleep(ctx, time.Second) // so that a waiting caller does not run kubectl without a pause
+					// Pause after a failure, so that a caller that polls does not start kubectl in a tight loop.
+					_ = nodeapi.Sleep(ctx, time.Second)
 				}
 			})
 		}

@@ -43,7 +43,7 @@ type VolumeReport struct {
 type podReport struct {
 	VolumeReport
 	running   bool   // the report comes from the node's own pod, not from a worker pod
-	cluster   string // the cluster ID that the node's API gave just before the report
+	cluster   string // the cluster ID that the node's API reported just before the pod was inspected
 	clockSkew time.Duration
 }
 
@@ -118,7 +118,8 @@ func (k *Recovery) readSource(ctx context.Context) (err error) {
 	return nil
 }
 
-// observeSettled is Observe for the start of a run. If the cluster has a leader, it waits to see whether the leader lasts.
+// observeSettled finds out which pods run, at the start of a recovery. If the cluster has a leader, it waits a few
+// seconds to see whether the leader lasts, because the quorum may have only just been lost.
 func (k *Recovery) observeSettled(ctx context.Context) error {
 	if err := k.Observe(ctx); err != nil || k.facts.WorkingNode() == "" {
 		return err
@@ -177,7 +178,8 @@ func isPermanent(err error) bool {
 func (k *Recovery) silenceError(pod string, err error) error {
 	remedy := "Correct that. If its machine is lost, make sure that it stays off, and delete the Node " + k.found.Pods[pod].Machine
 	switch {
-	case errors.Is(err, kubectl.ErrForbidden): // the API server names the missing permission
+	// Add no remedy, because the API server's message already names the missing permission.
+	case errors.Is(err, kubectl.ErrForbidden):
 		return fmt.Errorf("%s cannot be asked: %w", pod, err)
 	case errors.Is(err, kubectl.ErrOldImage):
 		remedy = "See Recover pods with an older image in " + manual
@@ -241,7 +243,9 @@ func (k *Recovery) inspectNode(ctx context.Context, n *lostquorum.Node) (err err
 		if output, err = k.api.Exec(ctx, n.ID, execTimeout, nil, "recover-volumes", "inspect"); err != nil {
 			return k.silenceError(n.ID, err)
 		}
-	case claim.Volume == "" || claim.Deleted: // no new pod can mount a deleted claim, so its volume must count as having data
+	// There is no volume to read: the claim is unbound, or is being deleted and so cannot be mounted by a new pod. To
+	// be safe, assume that a bound volume has data.
+	case claim.Volume == "" || claim.Deleted:
 		report.HasData = claim.Volume != ""
 		k.reports[n.ID] = report
 		return nil

@@ -44,8 +44,8 @@ type Request struct {
 	Name, Namespace string
 	Recovery        *lostquorum.Request
 	Wait            time.Duration // the time limit of each step
-	// RescueDir is the directory for backups of pods whose state exists only in memory. It has a default only if
-	// Terminal is set.
+	// RescueDir is the local directory for backups of running nodes that have lost their files. If it is empty, a
+	// default directory is used only if Terminal is set.
 	RescueDir string
 	Terminal  bool
 }
@@ -149,7 +149,8 @@ func (k *Recovery) describe() {
 	}
 }
 
-// pods returns the nodes that the StatefulSet is to run. The others only have claims, which a scale-down has retained.
+// pods returns the nodes that the StatefulSet is to run. It omits former nodes of which only a PersistentVolumeClaim is
+// left after a scale-down.
 func (k *Recovery) pods() []*lostquorum.Node { return k.facts.Nodes[:k.replicas] }
 
 // Execute carries out the plan. If it fails before it has changed any data, it starts the old pods again. Even with an

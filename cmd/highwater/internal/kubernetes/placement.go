@@ -9,8 +9,9 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/lostquorum"
 )
 
-// A local volume ties its pod to one machine. The command has no permission to read volumes or Nodes, so it can only give
-// advice, based on the machines on which its worker pods have run.
+// This file explains pods that cannot be scheduled, which can happen because a local volume ties its pod to one
+// machine. recover-kubernetes has no permission to read PersistentVolumes or Nodes. It infers where a volume is from
+// the machine on which its own temporary pod has mounted that volume.
 
 // isUnscheduled reports whether a node has a volume, and a pod for which the scheduler has found no machine.
 func (k *Recovery) isUnscheduled(n *lostquorum.Node) bool {
@@ -33,8 +34,9 @@ func (k *Recovery) adviceOnLostVolume(lost string) string {
 	return advice
 }
 
-// explainWait replaces the error of a wait for the pods, if two volumes are on one machine. That can happen if a worker
-// pod binds a claim while the pods are stopped. It never advises deleting a claim that has the new cluster's data.
+// explainWait returns a more helpful error than err, from waiting for the pods, if a pod cannot be scheduled because
+// its volume is on another node's machine. That can happen if a temporary pod binds a volume while the nodes are
+// stopped. The error advises deleting one of the two volumes, but never a volume with the new cluster's data.
 func (k *Recovery) explainWait(ctx context.Context, err error) error {
 	f := &k.facts
 	if k.list(ctx) != nil {

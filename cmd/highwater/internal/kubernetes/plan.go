@@ -11,8 +11,9 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/lostquorum"
 )
 
-// findRescued chooses the directory for backups of the pods' memory, and lists the backups already there. No other state
-// needs a backup, because its volume keeps it.
+// findRescued chooses the directory for backups of running nodes that have lost their files, and lists the backups
+// already there. Only such nodes need a backup before they are stopped, because any other node's state stays on its
+// volume.
 func (k *Recovery) findRescued() {
 	f := &k.facts
 	if len(f.InMemory()) == 0 && !k.hasRescued() {
@@ -37,8 +38,9 @@ func (k *Recovery) hasRescued() bool {
 	return k.record.RescueDir != "" && k.record.Lineage.Recovery.IsRepeatable()
 }
 
-// adoptEarlyStart detects a new cluster that was started early: a tool such as Argo CD has started the pods after a run
-// recovered a volume, but before that run recorded it. The new cluster is then paused, and this run continues with it.
+// adoptEarlyStart detects that the new cluster is already running, although no run has recorded its start. That happens
+// if a run is interrupted just after it has recovered a volume, and a tool such as Argo CD then starts the pods. The
+// new cluster is still paused, so adoptEarlyStart records it as started, and this run continues with it.
 func (k *Recovery) adoptEarlyStart() {
 	f := &k.facts
 	for _, n := range f.Where(f.IsRewritten) {

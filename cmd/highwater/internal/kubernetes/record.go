@@ -19,8 +19,8 @@ import (
 const (
 	// recordAnnotation holds the record of the latest recovery, as JSON.
 	recordAnnotation = "highwater/recovery"
-	// scriptStarts is the annotation that holds the sequences' start values that the recovery script of v0.17.0 has
-	// stored, as JSON in base64.
+	// scriptStarts is the annotation in which the recovery script of v0.17.0 stored the sequences' start values. Its
+	// value is JSON in base64.
 	scriptStarts = "highwater/starts"
 )
 
@@ -154,8 +154,8 @@ func (k *Recovery) replacedClusters() []string {
 	return slices.Compact(ids)
 }
 
-// markReplaced writes the old clusters' IDs to the ConfigMap. No pod with old data can start afterwards, so the call must
-// wait until the old cluster is given up.
+// markReplaced writes the old clusters' IDs to the ConfigMap from which the pods get HIGHWATER_REPLACES. A node refuses
+// to start if its own cluster is in that list, so call markReplaced only once the old cluster is never to run again.
 func (k *Recovery) markReplaced(ctx context.Context) error {
 	ids := k.replacedClusters()
 	if len(ids) == 0 {

@@ -20,8 +20,9 @@ import (
 // Facts implements [lostquorum.Site].
 func (k *Recovery) Facts() *lostquorum.Facts { return &k.facts }
 
-// mustRestart reports whether the pods of a new cluster, which is still paused, were started before the old data was set
-// aside, or before HIGHWATER_REPLACES listed the old cluster.
+// mustRestart reports whether the pods of a new cluster that is still paused were started too early, and must be
+// restarted. A pod is too early if it runs on old data that must be set aside, or if its HIGHWATER_REPLACES lacks an
+// old cluster.
 func (k *Recovery) mustRestart() bool {
 	f := &k.facts
 	isEarly := func(n *lostquorum.Node) bool {
@@ -87,7 +88,9 @@ func (k *Recovery) scale(ctx context.Context, replicas int) error {
 	if err := k.update(ctx, change); err != nil {
 		return err
 	}
-	const attempts = 5 // Disown can fail because the controller reorders the field managers when it writes the status
+	// Retry Disown, which can fail if the StatefulSet controller reorders managedFields at the same time, by writing
+	// the status.
+	const attempts = 5
 	for range attempts {
 		if k.api.Disown(ctx) == nil {
 			return nil
@@ -102,7 +105,8 @@ func (k *Recovery) scale(ctx context.Context, replicas int) error {
 func (k *Recovery) runRecover(ctx context.Context, id string, input []byte, flags ...string) (report recovery.Report, _ error) {
 	args := []string{"recover", "--json", "--node-id=" + id, "--pause"}
 	if !slices.ContainsFunc(flags, func(flag string) bool { return strings.HasPrefix(flag, "--token-floor=") }) {
-		args = append(args, "--token-floor=auto") // the nodes' HIGHWATER_TOKEN_FLOOR was for their first start
+		// Override any HIGHWATER_TOKEN_FLOOR in the pod's settings, which was meant for the cluster's first start.
+		args = append(args, "--token-floor=auto")
 	}
 	output, err := k.inWorker(ctx, kubectl.ClaimOf(id), input, append(args, flags...)...)
 	if failed, ok := errors.AsType[*kubectl.ExitError](err); ok {
@@ -119,8 +123,9 @@ func (k *Recovery) ReadData(ctx context.Context, id string) (recovery.Report, er
 	return k.runRecover(ctx, id, nil, "--dry-run")
 }
 
-// Rewrite runs highwater recover on a node's volume. It then adds the old cluster to HIGHWATER_REPLACES at once, so that a
-// tool such as Argo CD cannot start the old cluster beside the new cluster.
+// Rewrite runs highwater recover on a node's volume. It then immediately adds the old cluster's ID to
+// HIGHWATER_REPLACES, which keeps the pods with old data from starting. Otherwise a tool such as Argo CD could start
+// the old cluster as well as the new cluster.
 func (k *Recovery) Rewrite(ctx context.Context, id string, backup []byte, flags ...string) (recovery.Report, error) {
 	if reasons := k.whyNotStart(id); reasons != nil {
 		return recovery.Report{}, errors.New(reasons[0])
@@ -163,8 +168,9 @@ func (k *Recovery) SetAside(ctx context.Context, ids []string) error {
 	return nil
 }
 
-// StartNewCluster starts the pods, and waits until the new cluster serves. It also waits for the one other pod that gets a
-// vote during the pause, because the recovery would have to be finished again after a new voter joined.
+// StartNewCluster starts the pods, and waits until the new cluster serves. It also waits until a second pod has become
+// a voter, which is as many as the paused cluster promotes. A change of voters after the recovery was finished would
+// make it necessary to finish the recovery again.
 func (k *Recovery) StartNewCluster(ctx context.Context) error {
 	f, c := &k.facts, k.cluster
 	if reasons := k.whyNotStart(f.Lineage.Recovery.Survivor); reasons != nil {

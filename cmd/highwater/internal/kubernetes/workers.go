@@ -41,7 +41,8 @@ func (k *Recovery) inWorker(ctx context.Context, claim string, input []byte, arg
 	if err != nil {
 		return nil, err
 	}
-	// Check for another run only now that the pod exists. A run that takes over later finds the pod, and deletes it.
+	// Check that no other run has taken over, and do so only after creating the pod. A run that takes over later then
+	// finds the pod and deletes it, which stops this command.
 	if err := k.CheckLocks(ctx); err != nil {
 		return nil, err
 	}
@@ -56,8 +57,9 @@ func (k *Recovery) readFromClaim(ctx context.Context, claim, file string) ([]byt
 	return k.api.ReadFile(ctx, pod, workerTimeout, path.Join(kubectl.BackupDir, file))
 }
 
-// worker returns a running pod that mounts the claim. A quota may have room for only one pod besides the nodes', so it
-// first deletes other workers.
+// worker returns the name of a running temporary pod that mounts the given PersistentVolumeClaim, and creates the pod
+// if necessary. A ResourceQuota may allow only one pod besides the nodes, so it first deletes this run's older
+// temporary pods to make room.
 func (k *Recovery) worker(ctx context.Context, claim string) (string, error) {
 	if err := k.list(ctx); err != nil {
 		return "", err

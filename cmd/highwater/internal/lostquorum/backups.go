@@ -29,7 +29,7 @@ type Backup struct {
 
 	path    string
 	content []byte
-	term    uint64 // the node's committedTerm, if a recovery has saved the backup
+	term    uint64 // if a recovery took the backup from a running node: the Raft term of that node's leader, or 0
 }
 
 // ReadBackup verifies a file on this machine.

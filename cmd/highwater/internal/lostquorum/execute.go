@@ -61,8 +61,9 @@ func (r *Run) checkStillDown(ctx context.Context) error {
 	return nil
 }
 
-// begin records the recovery, which keeps a run without --recover from starting a node. It keeps the record of an attempt
-// that has started nothing, because that attempt may have rewritten a node's data, or saved a backup.
+// begin stores that a recovery has begun, which keeps a run without --recover from starting a node. If an earlier
+// attempt was interrupted before it started a cluster, begin keeps that attempt's Record. The attempt may already have
+// rewritten a node's data, or saved a backup.
 func (r *Run) begin(ctx context.Context) error {
 	f := r.Site.Facts()
 	if f.newClusterMayHaveRun() {
@@ -76,10 +77,12 @@ func (r *Run) begin(ctx context.Context) error {
 	})
 }
 
-// makeNewCluster leaves the source's state on one node, or on none, and the other nodes empty. It can be repeated,
-// because it starts nothing.
+// makeNewCluster prepares the stopped nodes' disks for the new cluster. It writes the recovered state to one node,
+// unless empty nodes are to form the cluster, and sets the other nodes' data aside. It starts no node, so it is safe to
+// repeat.
 func (r *Run) makeNewCluster(ctx context.Context) error {
-	if err := r.Site.InspectData(ctx); err != nil { // only a stopped node shows the end of its log
+	// Read the nodes' data again, because the last entry of a node's log is known only now that the node is stopped.
+	if err := r.Site.InspectData(ctx); err != nil {
 		return err
 	}
 	if reasons := r.whyNotRewrite(); reasons != nil {
@@ -115,7 +118,8 @@ func (r *Run) makeNewCluster(ctx context.Context) error {
 	return Save(ctx, r.Site, func(record *Record) { *record = made })
 }
 
-// whyNotRewrite applies the plan's rules again, now that the nodes are stopped.
+// whyNotRewrite returns why it is unsafe to change the nodes' data, or nil. It repeats the checks that were made during
+// planning, because stopping the nodes may have changed the facts.
 func (r *Run) whyNotRewrite() []string {
 	f := r.Site.Facts()
 	if reasons := slices.Concat(r.Site.WhyNotReady(), f.whyNotFromSource()); reasons != nil {
@@ -134,7 +138,7 @@ func (r *Run) isUnchanged(ctx context.Context, n *Node) bool {
 	return err == nil && now.FoundCluster == n.Data.FoundCluster && now.Paused == n.Data.Paused
 }
 
-// recoverSurvivor runs highwater recover, and notes its result in made.
+// recoverSurvivor runs highwater recover on the node made.Survivor, and stores the new cluster's ID in made.
 func (r *Run) recoverSurvivor(ctx context.Context, made *Record) error {
 	f := r.Site.Facts()
 	var flags []string

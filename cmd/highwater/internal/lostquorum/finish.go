@@ -74,8 +74,9 @@ func StaysPaused(err error) error {
 	return fmt.Errorf("the new cluster stays paused: %s", strings.TrimSuffix(errtext.Explain(err)+"; "+hint.Of(err), "; "))
 }
 
-// resume resumes the new cluster. It first waits to see whether applications try to start a sequence. That wait must
-// precede Site.PrepareResume, after which a restart can resume a node.
+// resume ends the new cluster's pause. It first waits to see whether applications try to start a sequence, which could
+// repeat values and so keeps the cluster paused. That wait must precede Site.PrepareResume, after which a node that
+// restarts may no longer be paused.
 func (r *Run) resume(ctx context.Context) error {
 	c := r.Cluster
 	if !c.Grants() {

@@ -41,7 +41,8 @@ func AwaitLossOfLeader(ctx context.Context, site Site, c *nodeapi.Cluster) error
 func (f *Facts) AwaitNewCluster(ctx context.Context, c *nodeapi.Cluster) error {
 	serves, err := c.Await(ctx, f.Wait, func() bool { return c.Serves(c.Current.Leader) && f.Lineage.Made(c.Current.ClusterID) && !c.IsSplit() })
 	if !serves {
-		first := cmp.Or(f.Lineage.Recovery.Survivor, f.Nodes[0].ID) // without a survivor, every node is reachable, so any will do
+		// Explain the failure by the state of the recovered node. If empty nodes form the cluster, any node will do.
+		first := cmp.Or(f.Lineage.Recovery.Survivor, f.Nodes[0].ID)
 		return cmp.Or(err, errors.New("the new cluster does not serve: "+c.WhyNotServing(first)))
 	}
 	return nil

@@ -8,17 +8,18 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Lineage is what a recovery must know about the past. The cluster's directory stores it, and so does each machine that took
-// part in a recovery, in case the directory is not stored again. On Kubernetes, the StatefulSet stores it. It holds no
-// secret.
+// Lineage is the history of a cluster's IDs and recoveries. It holds no secret.
+//
+// highwater apply stores it in the cluster's directory. It also stores a copy on each machine of a recovery, in case
+// the user does not commit or back up the changed directory. On Kubernetes, it is stored in the StatefulSet.
 type Lineage struct {
 	Version int `json:"version"`
 	// Serial rises with each change of Recovery, so the newest copy has the highest.
 	Serial int `json:"serial"`
 	// Clusters are the IDs that the cluster has had.
 	Clusters []string `json:"clusters"`
-	// Starts has, for each sequence, the start value with which a recovery may last have resumed it. The sequence may have
-	// issued that value and later values.
+	// Starts has, for each sequence, the latest start value that an earlier recovery was given. The sequence may have
+	// issued that value and higher values, so a later recovery needs a higher start.
 	Starts map[string]lease.Token `json:"starts,omitempty"`
 	// Abandoned are the addresses that nodes have moved away from during an unfinished recovery. The cluster's directory no
 	// longer lists them.

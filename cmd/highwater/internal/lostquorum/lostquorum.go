@@ -62,7 +62,8 @@ type Site interface {
 	// Rewrite runs highwater recover on a stopped node's data, or, if backup is not nil, restores the backup there.
 	Rewrite(_ context.Context, id string, backup []byte, flags ...string) (recovery.Report, error)
 	SetAside(_ context.Context, ids []string) error
-	// StartNewCluster returns once the new cluster serves, paused, with the old clusters in its nodes' settings.
+	// StartNewCluster starts the new cluster in the paused state, and returns once it has a leader. Its nodes must have
+	// the old clusters' IDs in HIGHWATER_REPLACES.
 	StartNewCluster(context.Context) error
 	PrepareResume(context.Context) error
 	// StartOthers starts the remaining nodes. Once every node serves, it saves the phase Finished.
@@ -80,8 +81,9 @@ type Facts struct {
 	Cluster nodeapi.State
 	Nodes   []*Node // the nodes of the new cluster
 	Leaving []*Node // the nodes being removed, which must not have a leader either
-	// Founders is nil if the site cannot start empty nodes paused. A recovery without a backup then writes an empty
-	// cluster's data to one node.
+	// Founders describes the empty nodes that would form a new cluster if there is no data and no backup. It is nil if
+	// the site cannot start empty nodes paused. Such a recovery then writes an empty cluster's data to one node
+	// instead.
 	Founders *Founders
 
 	GuardMarks []recovery.GuardMark
@@ -120,7 +122,8 @@ type Data struct {
 
 // Founders describes the empty nodes that would form a cluster without a backup.
 type Founders struct {
-	// CanForm means that the member lists stay as they are, and that no node is lost, or runs without a pause.
+	// CanForm means that the empty nodes can form a cluster by themselves. That requires that the member lists do not
+	// change, that no node is lost, and that every running node is paused.
 	CanForm bool
 	// HaveTokenFloor means that the nodes' settings have a fixed token floor, which keeps the tokens small.
 	HaveTokenFloor bool

@@ -10,7 +10,8 @@ import (
 type Plan struct {
 	// Source is where a new cluster gets its state, or "" if the run continues with a cluster that has been started.
 	Source Source
-	// Cleared are the IDs of the nodes that are stopped, and lose their data unless they are the survivor.
+	// Cleared are the IDs of the nodes that the recovery stops. Their data is set aside, except on the node whose state
+	// the new cluster continues from.
 	Cleared []string
 }
 

@@ -35,8 +35,8 @@ type Record struct {
 	Survivor string
 	// NewCluster is the new cluster's ID. If empty nodes form the cluster, it is empty until they have done so.
 	NewCluster string
-	// Flags has the request's flags that were carried out, and the sequences' start values that were given (see
-	// givenStart).
+	// Flags has the command-line flags that the recovery has carried out. It also has an entry with the prefix
+	// givenStart for each start value that the user gave for a sequence.
 	Flags []string
 }
 
@@ -50,7 +50,7 @@ func (r Record) IsRepeatable() bool { return r.Phase == Stopping || r.Phase == R
 // because stopping the node loses its state.
 func (r Record) IsHarmless() bool { return r.Phase < Rewriting && r.Source != FromMemory }
 
-// storedRecord is the format of a Record, which has no field for the phase.
+// storedRecord is the JSON form of a Record. It represents Record.Phase by several booleans.
 type storedRecord struct {
 	ID         string   `json:"id"`
 	Source     Source   `json:"source"`
@@ -107,6 +107,6 @@ const (
 	FromNothing Source = "none"
 )
 
-// isNewest reports whether the source is a survivor's disk or a node's memory, of which a recovery chooses the newer. Which
-// is newer is certain only once the nodes are stopped.
+// isNewest reports whether s is FromSurvivor or FromMemory. A recovery uses whichever of the two has the newer state,
+// so it may switch between them once the nodes are stopped and their logs are known.
 func (s Source) isNewest() bool { return s == FromSurvivor || s == FromMemory }

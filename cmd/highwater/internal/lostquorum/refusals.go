@@ -12,7 +12,8 @@ import (
 // maxClockSkew is the largest difference between clocks that the nodes accept when they set an automatic floor.
 const maxClockSkew = time.Minute
 
-// WhyNotDown returns why a cluster may work, which a recovery would stop.
+// WhyNotDown returns a refusal for each sign that the cluster may still work. A recovery must not stop a working
+// cluster.
 func (f *Facts) WhyNotDown() (all []string) {
 	made := f.NewCluster()
 	if id := f.WorkingNode(); id != "" && made.Exists() {
@@ -50,7 +51,8 @@ func (f *Facts) whyNotFromSource() (all []string) {
 			all = append(all, recovery.NoSurvivor(n.disk()))
 		}
 	case source != FromMemory && !f.DiscardData:
-		// If this run continues an interrupted run, unreadable data may be only files that the earlier run has left.
+		// When this run continues an interrupted recovery, unreadable data does not require --discard-data. It may be
+		// only the partial files that the interrupted run has left.
 		resumes := f.Lineage.Recovery.IsPending() && f.Lineage.Recovery.Source == source
 		hasData := func(n *Node) bool {
 			return slices.Contains(f.survivors(), n) || n.Data.InMemory || n.Data.Problem != "" && !resumes
@@ -66,7 +68,8 @@ func (f *Facts) whyNotFromSource() (all []string) {
 	return all
 }
 
-// whyNotBegin returns what else keeps a recovery from making a new cluster.
+// whyNotBegin returns the refusals about clocks and the backup: the clocks disagree, or the backup needs a newer
+// release or is from an unknown cluster.
 func (f *Facts) whyNotBegin() (all []string) {
 	skews := []time.Duration{0}
 	for _, n := range usable(f.Nodes) {

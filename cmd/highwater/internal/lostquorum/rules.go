@@ -35,8 +35,8 @@ func IDsOf(nodes []*Node) (ids []string) {
 	return ids
 }
 
-// Leading returns the nodes that know a leader. A node does not count if its cluster would be lost at the next restart,
-// because the files of a majority have disappeared.
+// Leading returns the IDs of the nodes that know a leader. It omits a node if a majority of its cluster's voters run
+// although their files have disappeared. That cluster needs a recovery, because it would be lost at the next restart.
 func (f *Facts) Leading() (ids []string) {
 	for _, id := range slices.Sorted(maps.Keys(f.Cluster.Views)) {
 		if view := f.Cluster.Views[id]; view.Leader != "" && !recovery.IsMajority(nodeapi.LostTheirFiles(view), nodeapi.VotersOf(view)) {
@@ -67,8 +67,8 @@ func (f *Facts) HasNewData(n *Node) bool {
 	return n.HasData && !n.Data.InMemory && f.Lineage.Made(n.Data.FoundCluster)
 }
 
-// Continues reports whether the run takes up the cluster that the latest recovery has started. Otherwise it begins with
-// the first step, either because nothing has been started, or because that cluster is lost too.
+// Continues reports whether this run continues with the new cluster that the latest recovery has started. If it reports
+// false, the run makes a new cluster from the beginning, because none was started or because that cluster is lost too.
 func (f *Facts) Continues() bool {
 	record, made := f.Lineage.Recovery, f.NewCluster()
 	switch {
@@ -97,7 +97,8 @@ func (f *Facts) hasOldData(n *Node) bool {
 	return !f.Lineage.Made(n.Data.FoundCluster)
 }
 
-// IsRewritten reports whether a node's data is the work of an interrupted run, and has never granted anything.
+// IsRewritten reports whether an interrupted recovery has already written the new cluster's data to n, fully or in
+// part. Such data has never been used to grant a lease.
 func (f *Facts) IsRewritten(n *Node) bool {
 	record := f.Lineage.Recovery
 	isNew := n.Data.FoundCluster == "" || n.Data.Paused && !slices.Contains(f.Lineage.Clusters, n.Data.FoundCluster)
@@ -130,8 +131,9 @@ func (f *Facts) InMemory() []*Node {
 	return f.Where(func(n *Node) bool { return n.Data.InMemory })
 }
 
-// committedTerm returns a term in which a node without files has seen entries commit, or 0. A log that ends in an earlier
-// term lacks those entries, however long it is.
+// committedTerm returns the current Raft term of a node that runs without its files, if that node knows a leader, and
+// otherwise 0. Entries have been committed in that term. So a disk whose log ends in an earlier term is older than the
+// node's memory, however long that log is.
 func (f *Facts) committedTerm(n *Node) uint64 {
 	if view := f.Cluster.Views[n.ID]; n.Data.InMemory && view.Leader != "" {
 		return view.Term

@@ -10,11 +10,12 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Once a node has the new cluster's data, the user can finish the recovery by hand, with the sequences' start values that
-// the command was given. So the record keeps those values, and a later recovery refuses to use them again.
+// This file keeps a sequence's start value from being used by two recoveries, which would repeat values. The values of
+// --sequence are stored as soon as a node has the new cluster's data, because from then on the user could finish the
+// recovery by hand with them. A later recovery refuses the stored values.
 
-// givenStart is the prefix of an entry in Record.Flags that holds a sequence's start value, as NAME=START. The starts have
-// no field of their own, because v0.18.0 would call a record with a new field corrupt.
+// givenStart is the prefix of an entry in Record.Flags that holds a sequence's start value, as NAME=START. The start
+// values have no JSON field of their own, because v0.18.0 rejects a stored Record with an unknown field as corrupt.
 const givenStart = "given "
 
 func (r Record) givenStarts() map[string]lease.Token {
@@ -51,8 +52,9 @@ func (h *Lineage) UsedStarts() map[string]lease.Token {
 	return starts
 }
 
-// newClusterMayHaveRun reports whether the latest recovery's cluster may have run. It also covers a run that was interrupted
-// after it had rewritten a node's data, which someone has then started and resumed by hand.
+// newClusterMayHaveRun reports whether the cluster that the latest recovery made may have run. That is so if the
+// recovery has started the cluster. It is also so if a node has an unknown cluster that is not paused, because someone
+// may have finished an interrupted recovery by hand.
 func (f *Facts) newClusterMayHaveRun() bool {
 	isResumed := func(n *Node) bool {
 		return n.Data.FoundCluster != "" && !slices.Contains(f.Lineage.Clusters, n.Data.FoundCluster) && !n.Data.Paused

@@ -26,8 +26,8 @@ type API interface {
 	Health(ctx context.Context, access setup.Access, urls []string) (survey.Health, error)
 	Remove(ctx context.Context, access setup.Access, urls []string, id string) error
 
-	// Responding returns the addresses at which anything accepts a connection, and whether the first is the API of a node
-	// with a certificate that the directory trusts.
+	// Responding returns those of the addresses at which anything accepts a connection. isNode reports whether
+	// addresses[0] is the API of a node whose certificate access trusts.
 	Responding(ctx context.Context, access setup.Access, addresses []string) (open []string, isNode bool)
 	// BackUp writes a node's own state, which needs no quorum.
 	BackUp(ctx context.Context, access setup.Access, url string, to io.Writer) error
@@ -98,8 +98,8 @@ func (HTTP) Responding(ctx context.Context, access setup.Access, addresses []str
 	return slices.DeleteFunc(open, func(address string) bool { return address == "" }), isNode
 }
 
-// BackUp writes a node's own state. It tries the API keys until one is accepted, because the node does not have the
-// directory's new keys yet.
+// BackUp writes a backup of one node's local state to the writer. It tries each API key of access in turn, because the
+// node may not have received the newest keys yet.
 func (a HTTP) BackUp(ctx context.Context, access setup.Access, url string, to io.Writer) error {
 	for ; ; access.APIKeys = access.APIKeys[1:] {
 		c, _, err := a.NewClient(access, []string{url})

@@ -31,12 +31,16 @@ func (c *Cluster) IsToBlame(id string) bool {
 	if c.Serves(id) {
 		return slices.ContainsFunc(c.Current.BrokenLinks, func(link wire.Link) bool { return link.From == id || link.To == id })
 	}
-	if _, responds := c.Views[id]; !responds { // blame the node only if others respond; otherwise suspect the operator's side
+	// Blame a silent node only if some other node responds. If none does, the fault may be in the operator's own
+	// connection.
+	if _, responds := c.Views[id]; !responds {
 		return len(c.Views) > 0 || len(c.Nodes) == 1
 	}
 	others := c.otherVoters(id)
 	responding := slices.DeleteFunc(slices.Clone(others), func(id string) bool { return c.Views[id].ClusterID == "" })
-	return c.HasLeader() || len(responding)+1 >= quorum.Of(len(others)+1) // the node could have reached a quorum
+	// The node responds but does not serve. That is its own fault if there is a leader, or if enough voters respond to
+	// elect one.
+	return c.HasLeader() || len(responding)+1 >= quorum.Of(len(others)+1)
 }
 
 // OthersDown names the nodes other than id that do not serve.

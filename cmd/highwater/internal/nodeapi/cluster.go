@@ -54,7 +54,9 @@ func (c *Cluster) Survey(ctx context.Context) error {
 	}
 	c.State, c.Errors = NewState(views...), map[string]error{}
 	for i, v := range responses {
-		if v.Err != nil { // trim "no-leader", which the client reports for every failed connection
+		// Record the failure without the prefix "no-leader". The client adds that to every failed connection, even if
+		// the cluster has a leader.
+		if v.Err != nil {
 			c.Errors[c.Nodes[i].ID] = v.Err
 			c.Failures[c.Nodes[i].ID] = strings.TrimPrefix(errtext.Explain(v.Err), "no-leader: no node responded: ")
 		}
@@ -77,8 +79,8 @@ func (c *Cluster) Await(ctx context.Context, limit time.Duration, condition func
 	}
 }
 
-// URLs returns the nodes' URLs. The nodes that serve come first, so that no request waits for a lost machine. With
-// strangers, it adds the members that are not in the directory.
+// URLs returns the nodes' API URLs. The nodes that serve come first, so that no request waits for a lost machine. If
+// strangers is set, it adds the members that the cluster reports but c.Nodes lacks.
 func (c *Cluster) URLs(strangers bool) []string {
 	var serving, others []string
 	for _, n := range c.Nodes {

@@ -51,8 +51,8 @@ func CarryOut(ctx context.Context, c *client.Client, p *Plan) error {
 	return nil
 }
 
-// raisePlannedFloor raises the floor if the plan says so. It reports whether the same step has made the cluster refuse to
-// start a sequence below its planned start value.
+// raisePlannedFloor raises the floor if the plan says so. The same request gives the cluster the sequences' planned
+// start values. bounded reports whether that took effect, so that the cluster now refuses any lower start.
 func raisePlannedFloor(ctx context.Context, c *client.Client, p *Plan) (bounded bool, _ error) {
 	if !p.RaisesFloor {
 		return false, nil

@@ -10,8 +10,8 @@ import (
 )
 
 // Listen waits long enough for applications to retry their requests, so that the paused nodes see any attempt to start
-// a sequence. It then fails if the nodes would refuse to resume. A node's other errors are left to the request that
-// resumes the node.
+// a sequence. Such a start could repeat values. Listen fails if the nodes would refuse to resume because of one. It
+// ignores a node's other errors, which the request that resumes the node will report.
 func (r Cluster) Listen(ctx context.Context, views []survey.View) error {
 	_, err := r.listen(ctx, views)
 	return err

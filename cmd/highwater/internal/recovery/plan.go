@@ -55,15 +55,18 @@ type Plan struct {
 	BlockedMS int64      `json:"blocked_ms"`
 	Sequences []Sequence `json:"sequences"`
 	NeedStart []string   `json:"need_start"`
-	// Unchecked has the sequences without an explicit start or --sequence, if the floor may be below their values.
+	// Unchecked lists the sequences that continue above the floor, but may have issued higher values before. They have
+	// no explicit start, --sequence does not name them, and the floor is not known to follow the clock.
 	Unchecked  []string `json:"unchecked_sequences"`
 	CannotKnow []string `json:"cannot_know"`
-	// RefusedStarts and UnknownSequences have the sequences in [lease.Pause] that --sequence does not name.
+	// RefusedStarts lists the sequences that applications tried to start during the pause. UnknownSequences lists the
+	// unknown sequences from which they requested values. Both omit the sequences that --sequence names.
 	RefusedStarts    []string `json:"refused_starts"`
 	UnknownSequences []string `json:"unknown_sequences"`
 	// Overflowed has the nodes that could not record every refused request to start a sequence.
 	Overflowed []string `json:"overflowed_nodes,omitempty"`
-	// Unprotected has the sequences in NeedStart that an application's own first start would unfreeze.
+	// Unprotected lists the sequences in NeedStart of which the cluster remembers no value. If an application starts
+	// such a sequence itself, the cluster unfreezes it, and values can repeat.
 	Unprotected []string `json:"-"`
 }
 
@@ -83,8 +86,8 @@ const (
 	ActionFollow Action = "above-floor" // the sequence has no explicit start
 	ActionFreeze Action = "freeze"
 	ActionStart  Action = "start"
-	ActionCreate Action = "create" // the cluster does not know the sequence
-	ActionKeep   Action = "keep"   // the sequence has been given a start since an earlier run of finish-recovery
+	ActionCreate Action = "create" // the cluster does not know the sequence, so it is created
+	ActionKeep   Action = "keep"   // unchanged: it already got its start value after the floor was raised
 )
 
 // Starts reports whether the plan gives the sequence a start.
@@ -146,7 +149,9 @@ func (f Facts) Plan(given []Start) (*Plan, error) {
 			}
 		case kept && !p.RaisesFloor:
 			s.Action = ActionKeep
-		case kept && q.Issued: // raising the floor freezes the sequence again, so restart it
+		// The sequence already got its start value during this pause. Raising the floor freezes it again, so start it
+		// again after its last value.
+		case kept && q.Issued:
 			s.Action, s.Start = ActionStart, q.Last+1
 		case s.Start == 0:
 			s.Action, p.NeedStart = ActionFreeze, append(p.NeedStart, q.Name)
@@ -183,13 +188,15 @@ func (f Facts) Plan(given []Start) (*Plan, error) {
 	return p, nil
 }
 
-// FollowsClocks reports whether the automatic floor has put a counter that is now at n above every number that the counter has
-// issued. That needs large tokens, and no doubt about the clocks.
+// FollowsClocks reports whether a token or sequence counter that is now at n can rely on the automatic floor to be
+// above every number that it issued before the data was lost. That requires that n has 15 digits, as numbers from the
+// clock do, and that r has no doubt about the nodes' clocks.
 func FollowsClocks(r lease.Recovery, n lease.Token) bool {
 	return n >= LargeToken && r.ClockDoubt == ""
 }
 
-// restarted reports whether q has been given a start since an earlier run, during the same pause.
+// restarted reports whether q was given a start value after an earlier finish-recovery had frozen it, during the same
+// pause.
 func (f Facts) restarted(q lease.Sequence) bool {
 	return f.Finished && q.Start == lease.StartExplicit && !q.Frozen
 }
@@ -200,8 +207,9 @@ func changesStart(q lease.Sequence, start lease.Token) bool {
 	return start != 0 && !(q.Issued && start == q.Last+1)
 }
 
-// floor returns the floor that the cluster needs, and what decides it. Once a recovery is finished, the cluster's own
-// numbers have their margin, so only a guard or a start can raise the floor again.
+// floor returns the token floor that the cluster needs, and the reason for that value. If an earlier run has finished
+// the recovery, it has already added margin to the cluster's own numbers. Only a guard's mark or a start value in
+// starts can then raise the floor again.
 func (f Facts) floor(starts map[string]lease.Token) (floor lease.Token, reason string) {
 	floor = f.LastToken
 	atLeast := func(n lease.Token, format string, args ...any) {
@@ -216,8 +224,8 @@ func (f Facts) floor(starts map[string]lease.Token) (floor lease.Token, reason s
 		atLeast(g.Mark+margin, "the highest mark of %s plus %d", g.Target, margin)
 	}
 	for _, q := range f.Sequences {
-		// To change the start of a sequence that was restarted, the floor must rise: only that freezes the sequence again, and
-		// only a frozen sequence takes a start.
+		// The user wants to correct a start value that was set during this pause. Only a frozen sequence takes a new
+		// start, and only raising the floor freezes it again, so raise the floor by at least 1.
 		if f.restarted(q) && changesStart(q, starts[q.Name]) {
 			atLeast(f.LastToken+1, "the cluster's last token plus 1, so that %s can be restarted", q.Name)
 		}

@@ -12,8 +12,8 @@ type Report struct {
 	FoundCluster string   `json:"old_cluster_id"`
 	NewCluster   string   `json:"cluster_id"`
 	Members      []string `json:"members_before"`
-	// Replaces has the IDs for HIGHWATER_REPLACES. After a repeated run, FoundCluster is not the cluster whose nodes may
-	// return.
+	// Replaces has the IDs of the earlier clusters, for HIGHWATER_REPLACES. Use it rather than FoundCluster: if recover
+	// runs twice, FoundCluster is the ID that the first run created, and not the ID of the original cluster.
 	Replaces []string `json:"replaces,omitempty"`
 	// Index, Term and WrittenAt describe the last log entry. WrittenAt is zero if that is unknown.
 	Index       uint64      `json:"index"`

@@ -14,9 +14,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// These are the numbers of requests that detect a load balancer, and that resume the nodes behind it. Even if it chooses at
-// random among nine nodes, balancerProbes requests almost always reach a second node, and balancerAttempts requests reach
-// all.
+// An endpoint may be a load balancer. balancerProbes is how many requests are sent to detect that, and balancerAttempts
+// is how many are sent to resume the nodes behind it. Even if it chooses at random among nine nodes, the former almost
+// always reach a second node, and the latter almost always reach all nine.
 const (
 	balancerProbes   = 20
 	balancerAttempts = 150
@@ -93,11 +93,11 @@ func (r Cluster) ResumeIfSafe(ctx context.Context, plan *Plan) (done Resumption,
 	return done, nil
 }
 
-// Resume calls [Cluster.Listen], resumes the nodes of views, and records the result in done. began is when the views were
-// requested.
+// Resume calls [Cluster.Listen], resumes the nodes of views, and records the result in done. began is when the views
+// were requested.
 //
-// During a recovery, the endpoints and the addresses of their names still include the lost machines. So an endpoint that
-// does not respond is no failure if every member is known to be resumed, or if another address of its name responds.
+// During a recovery, the endpoints or their DNS records may still include lost machines. So an unreachable endpoint is
+// no error if every member is known to be resumed, or if another IP address of the same endpoint responds.
 func (r Cluster) Resume(ctx context.Context, views []survey.View, began time.Time, done *Resumption) (err error) {
 	if done.Unasked, err = r.listen(ctx, views); err != nil {
 		return err
@@ -153,8 +153,9 @@ func (r Cluster) resumeAt(ctx context.Context, d survey.Destination) (wire.Resum
 	return c.ResumeNode(ctx)
 }
 
-// findStillPaused sets done.StillPaused, and returns the members. A node polls the others only once a second, so it may not
-// know that an earlier command has resumed another node. This waits for polls that are newer than began.
+// findStillPaused sets done.StillPaused, and returns the cluster's members. Nodes poll each other only once a second,
+// so a node may still list another node as paused after it was resumed. findStillPaused therefore waits for polls that
+// are newer than began.
 func (r Cluster) findStillPaused(ctx context.Context, reached []survey.Destination, began time.Time, done *Resumption) []wire.Node {
 	ctx, cancel := context.WithTimeout(ctx, survey.Timeout)
 	defer cancel()

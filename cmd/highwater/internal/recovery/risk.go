@@ -22,8 +22,9 @@ type Risk struct {
 	Sequences []string `json:"sequences_at_risk,omitempty"`
 }
 
-// FindRisk asks each endpoint in turn whether the recovery is finished. If the cluster grants already, resuming the
-// remaining nodes adds no risk.
+// FindRisk reports whether resuming could repeat tokens or values, because the recovery has not been finished. It asks
+// each endpoint in turn. It reports no risk if the cluster already grants leases, because resuming the remaining nodes
+// then changes nothing.
 func (r Cluster) FindRisk(ctx context.Context, views []survey.View) Risk {
 	if !slices.ContainsFunc(views, func(v survey.View) bool { return len(pausedMembers(v)) > 0 }) {
 		return Risk{}
@@ -39,7 +40,8 @@ func (r Cluster) FindRisk(ctx context.Context, views []survey.View) Risk {
 		switch {
 		case err == nil:
 			return risk
-		case errors.Is(err, &lease.Error{Code: lease.CodeForbidden}): // no risk, because this API key may not resume a node either
+		// The API key lacks the admin permission. Report no risk, because the key cannot resume a node either.
+		case errors.Is(err, &lease.Error{Code: lease.CodeForbidden}):
 			return Risk{}
 		case errors.Is(err, &lease.Error{Code: lease.CodeRefused}) && !pausedWhileOneIsDown(v):
 			return Risk{}
@@ -51,8 +53,9 @@ func (r Cluster) FindRisk(ctx context.Context, views []survey.View) Risk {
 	return Risk{Warning: "cannot check whether a recovery was finished: " + errtext.Explain(failure)}
 }
 
-// pausedWhileOneIsDown reports whether the pause may stop grants only because a member is missing. The cluster then
-// refuses to report on a recovery.
+// pausedWhileOneIsDown reports whether grants have stopped while some voters are paused and some member is down. The
+// cluster may then refuse to report on a recovery, because it counts a silent voter as unpaused. Such a refusal does
+// not prove that the cluster grants leases.
 func pausedWhileOneIsDown(v survey.View) bool {
 	members := v.Cluster.Nodes
 	return slices.ContainsFunc(members, func(n wire.Node) bool { return !n.Healthy }) &&

@@ -18,7 +18,8 @@ func (a Access) LoadTLS() (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	fromShell, _ := certs.Read(a.shellCA) // if the bundle is unreadable, a connection that needs it fails later
+	// Ignore an unreadable CA bundle from the environment. Only a connection that needs one of its CAs will fail.
+	fromShell, _ := certs.Read(a.shellCA)
 	for _, ca := range append(fromShell, a.extraCAs...) {
 		config.RootCAs.AddCert(ca)
 	}

@@ -16,15 +16,15 @@ type Baseline struct {
 	Members map[string]string
 	// IDs are the nodes' IDs, by API URL.
 	IDs map[string]string
-	// KeyDigests are the digests of the nodes' copies of the auth file, which the last update wrote, and of the file
-	// itself, which the user may have edited since. If a node has one of these digests, copying the directory to the
-	// node undoes nothing unexpected.
+	// KeyDigests are the digests of the API keys that a running node is expected to have. They cover each node's copy
+	// of the auth file, which the last update wrote, and the main auth file, which the user may have edited since. A
+	// node with any other digest has changes that copying the directory would undo.
 	KeyDigests []string
 	// CAs are the certificates in the directory's own CA file. There are several during a rotation.
 	CAs []*x509.Certificate
-	// OtherCA is the CA file in operator.env, if that file belongs to another cluster directory and differs from this
-	// directory's. A copied directory still names the original's CA file, so a connection that succeeds with that
-	// file would not reveal a rotation.
+	// OtherCA is the path of the CA file that operator.env names, if that file belongs to another cluster directory and
+	// differs from this directory's CA file. That happens in a copy of a directory, which still names the original's
+	// file. A successful connection then does not prove that the nodes use this directory's CA.
 	OtherCA string
 }
 

@@ -30,8 +30,9 @@ type Comparison struct {
 	Responded   bool     // whether any node returned its view
 }
 
-// CompareSettled compares the directory with the running nodes. It asks them again before it reports a difference,
-// because a script may have only just copied files to them. It does not wait for a silent endpoint twice.
+// CompareSettled compares the directory with the running nodes. If it finds a difference, it waits and asks the nodes
+// again, because they may not have reloaded files that a script has just copied. It asks only the endpoints that
+// responded the first time.
 func CompareSettled(ctx context.Context, u *Update, forget []string, views []survey.View) Comparison {
 	first := compareWithNodes(u, forget, views)
 	if first.Differences == nil {
@@ -108,10 +109,11 @@ func (c *Comparison) judgeFailure(u *Update, forget []string, v survey.View) {
 	}
 }
 
-// compareCertificate finds what a node's certificate would lose if the directory were copied to the node: its CA, or
-// a name other than a moved node's old host. A successful handshake does not prove the CA, because operator.env can
-// name any file. Load balancers, and nodes whose settings name another file, have their own certificates and are
-// skipped.
+// compareCertificate records a difference if a running node's certificate has something that the directory would
+// overwrite: another CA, or an additional host name. The old host of a node that is being moved does not count.
+//
+// It checks the CA itself, because the TLS handshake may have trusted any file that operator.env names. It skips load
+// balancers, and nodes whose settings name a certificate that init did not issue.
 func (c *Comparison) compareCertificate(u *Update, v survey.View) {
 	if v.Certificate == nil {
 		return
@@ -149,7 +151,9 @@ func (c *Comparison) compareMembers(listed map[string]string, forget []string, m
 	for _, id := range slices.Sorted(maps.Keys(absent)) {
 		switch {
 		case slices.Contains(forget, id):
-		case len(members) < 3: // inconclusive: after a recovery, the other nodes need their files before they can join
+		// A cluster this small may have just been recovered, and the missing nodes cannot join until they get their
+		// files. So do not report a difference, which would advise against copying them.
+		case len(members) < 3:
 			c.cannotTell("%s is not a member: it has yet to join, as after a recovery, or this directory predates its removal", id)
 		default:
 			c.differs("%s is in the directory, but is not a member", id)

@@ -42,8 +42,9 @@ func (u *Update) CheckDropped(views []survey.View) (doubt string, _ error) {
 	return "", nil
 }
 
-// checkDroppedWithoutViews is CheckDropped for when no node has returned a view. It returns a warning, or an error if one of the
-// failed requests shows that the cluster still runs.
+// checkDroppedWithoutViews judges an update that drops addresses from the member lists, when no node could be asked
+// about the members. It returns an error if one of the failures shows that the cluster still runs, as a rejected API
+// key does. Otherwise it returns a warning.
 func (u *Update) checkDroppedWithoutViews(failures []survey.View) (warning string, _ error) {
 	dropped := strings.Join(u.Dropped, ", ")
 	var causes []error

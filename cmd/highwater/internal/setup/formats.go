@@ -24,7 +24,8 @@ var (
 	settingsFormat    = format{"a list of settings", regexp.MustCompile(`(?m)HIGHWATER_\w+[ \t]*=|^export \w+=`)}
 	authFormat        = format{"an auth file", regexp.MustCompile(`(?m)^\s*\{.*"name"`)}
 	certificateFormat = format{"a certificate", regexp.MustCompile(`-----BEGIN CERTIFICATE-----`)}
-	// OpenSSL's older encryption keeps the first line, and adds headers where the encoded key would begin with M.
+	// tlsKeyFormat requires the M with which an unencrypted key's base64 begins. A key in OpenSSL's older encryption
+	// has the same BEGIN line, but headers follow it.
 	tlsKeyFormat = format{"a TLS key in clear text", regexp.MustCompile(`-----BEGIN (EC |RSA )?PRIVATE KEY-----\s*(M|$)`)}
 
 	// contentLine matches a line that is neither blank nor a comment.

@@ -9,7 +9,8 @@ import (
 	"strings"
 )
 
-// inheritShared gives the new member m the settings and files that it lacks, and on which all earlier members agree.
+// inheritShared copies to the new member m each setting and file that m lacks, if all existing members have it with the
+// same value.
 func (c *configuration) inheritShared(m *member) {
 	earlier := slices.DeleteFunc(slices.Clone(c.members), func(other *member) bool { return other.isNew })
 	if len(earlier) == 0 {
@@ -54,8 +55,9 @@ func (c *configuration) inheritShared(m *member) {
 	}
 }
 
-// chosenWildcard returns the host, such as 0.0.0.0, with which the user makes every member listen on all interfaces.
-// Behind NAT, a machine does not have the address under which the other machines know it.
+// chosenWildcard returns the wildcard host, such as 0.0.0.0, if the user has put the same wildcard into the given
+// listen setting of every member. Users do that behind NAT, where a machine cannot listen on its public address, so a
+// new member needs the wildcard too.
 func chosenWildcard(members []*member, setting string) (wildcard string, agreed bool) {
 	wildcard, _, _ = net.SplitHostPort(members[0].settings.get(setting))
 	differs := func(m *member) bool {

@@ -43,7 +43,8 @@ func keyLines(text string) (lines []keyLine) {
 	return lines
 }
 
-// readKeys fails if a node would refuse the file, unless that is only because all its keys were deleted.
+// readKeys reads the auth file at path, and fails if a node would refuse it. Unlike a node, it accepts a file without
+// any key, so that an update can replace keys that the user has deleted.
 func readKeys(path string) (*keyFile, error) {
 	text, err := textfile.Read(path)
 	if err != nil {

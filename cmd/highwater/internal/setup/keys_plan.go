@@ -49,7 +49,8 @@ func (c *configuration) nodeKeys() (keys []string) {
 	return keys
 }
 
-// planKeys replaces the operator's key and the join key if they or their lines are gone.
+// planKeys generates a new API key for the operator, or for the nodes to join with, if the present key is missing or
+// the auth file no longer accepts it.
 func (u *Update) planKeys() (err error) {
 	if u.needsKey(u.operator) {
 		if err := u.c.checkReplaceableKey(u.operator); err != nil {

@@ -14,8 +14,9 @@ import (
 	"github.com/highwater/highwater/internal/hint"
 )
 
-// lock waits until no other command writes to a cluster's directory. The system releases the lock if its holder is
-// killed. The empty file stays, because a waiter would otherwise lock a file that later commands cannot find.
+// lock takes the write lock of a cluster's directory, and waits while another command holds it. The system releases the
+// lock if its holder is killed. The lock file is never deleted: a waiting command could otherwise lock the deleted file
+// while another command locks a new file.
 func lock(dir string) (unlock func(), _ error) {
 	path := filepath.Join(dir, lockFile)
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)

@@ -131,7 +131,8 @@ func (u *Update) planMembers(r Request) error {
 		return err
 	}
 	for _, m := range c.members {
-		// A node needs a restart if its old member list lacks a majority of the new members, because it warns until then.
+		// A node needs a restart if its old member list lacks a majority of the new members. It warns about that
+		// outdated list until it is restarted.
 		remaining := slices.DeleteFunc(m.listed(), func(e entry) bool { return c.member(e.id) == nil })
 		if m.isNew {
 			u.Added = append(u.Added, m.ID)
@@ -147,7 +148,8 @@ func (u *Update) planMembers(r Request) error {
 	return nil
 }
 
-// forget takes nodes out of the configuration. It returns the IDs of which the directory has no trace.
+// forget removes the nodes of --forget from the configuration. It returns the IDs that the directory neither lists nor
+// has forgotten earlier, which may be typos.
 func (u *Update) forget(r Request, known []entry) (unknown []string, _ error) {
 	for _, id := range union(nil, r.Forget...) {
 		if err := cluster.CheckNodeID("--forget", id); err != nil {

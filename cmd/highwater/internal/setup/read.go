@@ -25,8 +25,8 @@ type configuration struct {
 	inputs   map[string]string // the result of readInputs, before anything was parsed
 
 	inherit bool   // Request.Inherit
-	bundle  []byte // the next content of the CA file, if a rotation changes it
-	signer  string // the directory of the CA that signs, if a rotation changes it
+	bundle  []byte // the new content of the CA file, if this update is a step of a CA rotation that changes it
+	signer  string // the directory of the CA that signs certificates, if a CA rotation changes it
 }
 
 // member is a node that has a directory, or is getting one.

@@ -10,8 +10,8 @@ import (
 	"github.com/highwater/highwater/internal/hint"
 )
 
-// The steps of replacing the CA, in order. Each step can be repeated. Until the last step, the new CA has a directory
-// of its own.
+// These are the steps of replacing the CA, in order. Each step can be repeated. Until Finish, the new CA's files are
+// kept in a separate subdirectory.
 const (
 	Trust  = "trust"  // adds a new CA to the trusted ones
 	Sign   = "sign"   // issues every certificate from the new CA

@@ -30,8 +30,9 @@ func isWorldReadable(path string) bool {
 	return platform.Unix && err == nil && info.Mode().IsRegular() && info.Mode()&0o004 != 0
 }
 
-// isSharedWithGroup reports whether the group's access to an absolute directory is deliberate: the directory is setgid,
-// or it or a parent is closed to the world. Otherwise the group may be every user's primary group.
+// isSharedWithGroup reports whether the absolute path dir appears to be shared with its group on purpose. The signs are
+// that dir is setgid, or that other users cannot enter dir or one of its parents. Without those signs, the group may be
+// a default group to which every user belongs.
 func isSharedWithGroup(dir string) bool {
 	dir, err := filepath.EvalSymlinks(dir)
 	if err != nil {

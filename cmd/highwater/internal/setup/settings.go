@@ -23,7 +23,9 @@ func (c *configuration) home(m *member) string {
 	return InstallDir
 }
 
-// add makes n a member, whose lists and join key are still empty. given are all nodes in the command's arguments.
+// add creates the settings of the new node n, and adds it to c.members. It leaves HIGHWATER_INITIAL_CLUSTER,
+// HIGHWATER_JOIN and HIGHWATER_API_KEY empty, for the caller to fill in. given are all nodes in the command's
+// arguments.
 func (c *configuration) add(n Node, given []Node) *member {
 	inPlace := slices.ContainsFunc(slices.Concat(c.nodes(), given), n.sharesMachineWith)
 	s := &envFile{path: c.path(n.ID, SettingsFile)}

@@ -16,14 +16,15 @@ type urlList struct {
 	name string
 }
 
-// planURLs makes the operator's endpoints and each HIGHWATER_JOIN list the current members. formerURLs are the nodes'
-// URLs before the update. Any other URL in those lists is one of two things:
+// planURLs updates the operator's HIGHWATER_ENDPOINTS and each node's HIGHWATER_JOIN to list the current members.
+// formerURLs are the nodes' URLs before the update. Any other URL in those lists is one of two things:
 //
 //   - A load balancer, if the certificates have its host. It stays.
-//   - An orphan: a node whose directory is lost, and which v0.9.0 listed only by its URL. Nothing tells its ID, so
-//     forgetting any ID that has no directory drops the orphans. Without that, an orphan is an error.
+//   - An orphan, which is a node whose directory is lost, and which v0.9.0 listed only by its URL. Its ID is unknown,
+//     so --forget with any ID that has no directory drops all orphans. Without such a flag, an orphan is an error.
 //
-// unknownIDs are the forgotten IDs of which the directory has no trace. Each is mistyped, unless it can be an orphan's.
+// unknownIDs are the IDs of --forget that the directory does not know. If they outnumber the orphans, one must be
+// mistyped, and planURLs fails.
 func (u *Update) planURLs(r Request, formerURLs, unknownIDs []string) error {
 	certified, lists := slices.Clone(r.Names), []urlList{{u.operator, "ENDPOINTS"}}
 	for _, m := range u.c.members {

@@ -39,7 +39,8 @@ func writeAll(files []file, check func() error) error {
 		if err := f.createAt(staged); err != nil {
 			return err
 		}
-		renames = union(renames, [2]string{staged, f.path}) // several links can lead to one file
+		// Rename each file only once, even if several symbolic links in files lead to it.
+		renames = union(renames, [2]string{staged, f.path})
 	}
 	if check != nil {
 		if err := check(); err != nil {
@@ -89,8 +90,9 @@ func (f file) createAt(path string) error {
 	return errors.Join(err, out.Sync(), out.Close())
 }
 
-// keepOwner gives f the owner of the file at old, so that a node that runs in place can read what root has updated.
-// Other users can keep only the group, through which their colleagues read the file.
+// keepOwner gives f the owner and group of the file at old, so that a node can still read a file that root has updated.
+// A user other than root cannot change the owner, and sets only the group, so that the rest of the team can still read
+// the file.
 func keepOwner(f *os.File, old string) error {
 	uid, gid, err := platform.Owner(old)
 	if os.Geteuid() != 0 {
