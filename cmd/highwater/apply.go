@@ -115,8 +115,8 @@ func hasTerminal() bool {
 	return true
 }
 
-// serveSettings returns the names of the environment variables of serve's flags. A plan may show their values, because
-// no secret has a flag.
+// serveSettings returns the names of the environment variables that set the flags of highwater serve. apply may print
+// their values in its plan: secrets have no flags, so none of these variables holds a secret.
 func serveSettings(model *kong.Application) (names []string) {
 	for _, command := range model.Children {
 		if command.Name == "serve" {
@@ -148,8 +148,8 @@ func (c *applyCommand) Run(ctx context.Context, command *kong.Context, out *stre
 	}
 }
 
-// runError returns the error with which a run exits. It drops any error code from a node or a file, which would select a
-// misleading exit code.
+// runError returns the error with which apply or a recovery exits. It keeps only the text and the hint of err. An error
+// code in err, such as no-leader from a node, would otherwise select a misleading exit code.
 func runError(ctx context.Context, err error) error {
 	switch {
 	case err == nil:

@@ -10,8 +10,9 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
 )
 
-// checkSettings is the form of serve --check that apply runs on a machine, with the node's environment. It exits with 0
-// even if the settings are invalid, and prints its verdict. Other releases of apply depend on its name and output.
+// checkSettings is the command with which highwater apply tests a node's settings on the node's machine. Unlike serve
+// --check, it exits with 0 even if the settings are invalid, and prints the result as JSON. Other releases of apply
+// depend on the command's name and output.
 type checkSettings struct{}
 
 func (*checkSettings) Run(ctx context.Context, out *streams) error {

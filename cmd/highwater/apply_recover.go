@@ -17,8 +17,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// recoveryFlags are the decisions of a recovery that only a person can make. A shell can have the variables of --guard and
-// --token-floor for other commands, so without --recover those variables have no effect.
+// recoveryFlags are the flags of apply --recover, with which the operator makes a recovery's decisions. Without
+// --recover, the environment variables of --guard and --token-floor are ignored, because they may be set for other
+// commands.
 type recoveryFlags struct {
 	Recover       bool     `env:"-" help:"Make a new cluster from a survivor or a backup, after a majority of the disks is permanently lost. No lease can be renewed."`
 	Lost          []string `env:"-" placeholder:"ID" help:"With --recover: this unreachable machine will never boot with its data. Repeatable."`
@@ -100,15 +101,16 @@ func checkSource(survivor, fromBackup string, withoutBackup, discardData bool) e
 	return nil
 }
 
-// showRecovery prints how the new cluster will continue. With --json, it prints only if the user is about to be asked, and
-// to stderr.
+// showRecovery prints where the new cluster's tokens and sequences will continue. With --json, it prints only if the
+// user is about to be asked for confirmation, and then prints to stderr.
 func showRecovery(out *streams, plan *recovery.Plan, resume bool) {
 	if out.JSON && (resume || !isTerminal(os.Stdin)) {
 		return
 	} else if out.JSON {
 		out = &streams{Out: out.Err, Err: out.Err}
 	}
-	_ = out.print(nil, func(w io.Writer) { // ignore the error, which printing the run's result reports too
+	// Ignore a write error. The command fails with the same error when it prints its final result.
+	_ = out.print(nil, func(w io.Writer) {
 		fmt.Fprintln(w)
 		printPlan(w, plan)
 	})

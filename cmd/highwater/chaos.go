@@ -133,7 +133,8 @@ func (c *chaosCommand) Run(ctx context.Context, out *streams) error {
 		Note: func(what string) { out.note("%s", what) },
 	})
 	if err != nil {
-		if os.Remove(c.Dir) == nil { // an empty directory would block the next attempt
+		// Remove the directory if it is empty: it has no logs to point to, and would block the next attempt.
+		if os.Remove(c.Dir) == nil {
 			return err
 		}
 		return hint.With(err, "%s", cmp.Or(hint.Of(err), "see the logs in "+c.Dir))

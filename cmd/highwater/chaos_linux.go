@@ -22,7 +22,7 @@ func init() {
 		again.SysProcAttr = &syscall.SysProcAttr{
 			Cloneflags:   syscall.CLONE_NEWUSER,
 			Unshareflags: syscall.CLONE_NEWNS,
-			Setpgid:      true, // the child gets a terminal's signals only once, through this process
+			Setpgid:      true, // in its own process group, the child gets Ctrl-C only once, forwarded by this process
 			UidMappings:  []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getuid(), Size: 1}},
 			GidMappings:  []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getgid(), Size: 1}},
 		}

@@ -35,8 +35,9 @@ func (l *authorityURLs) Decode(ctx *kong.DecodeContext) error {
 	return errors.New("must name at least one URL like https://n1:8400; to use none, remove the setting")
 }
 
-// checkNewState refuses to create a proxy's state unless --authority or --no-authority is given. A new state directory
-// cannot be told from a directory whose marks were lost.
+// checkNewState refuses to create a proxy's state directory unless --authority or --no-authority is given. A missing
+// directory may mean that the marks were lost, and the proxy would then accept stale tokens. So the user must either
+// let the cluster confirm tokens, or accept that risk.
 func (a proxyAuthority) checkNewState(dir string) error {
 	if len(a.Authority) > 0 || a.NoAuthority || !isNewState(dir) {
 		return nil

@@ -6,9 +6,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// holdConnections makes the kernel ignore attempts to connect until release is called, even if l is closed. The
-// client's kernel then retries, and is refused or reaches the next proxy. Refusing at once would use up a tool's
-// retries while requests drain, and not every tool retries a connection that is accepted and then reset.
+// holdConnections makes the kernel drop new connection attempts to l until release is called, even if l is closed. A
+// proxy calls it while it finishes its requests before it exits.
+//
+// The client's kernel repeats a dropped attempt, and so reaches a restarted proxy without the client seeing an error.
+// Refusing at once would use up the client's retries. Accepting and then resetting is no better, because not every
+// client retries after a reset.
 func holdConnections(l *net.TCPListener) (release func()) {
 	socket, err := l.File() // a second descriptor keeps the socket open
 	if err != nil {
@@ -23,7 +26,8 @@ func holdConnections(l *net.TCPListener) (release func()) {
 			filterErr = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll)
 		})
 	}
-	if err != nil || filterErr != nil { // without the filter, connections are refused
+	// If the packet filter could not be attached, close the extra descriptor, so that new connections are refused.
+	if err != nil || filterErr != nil {
 		release()
 	}
 	return release

@@ -10,16 +10,16 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// These patterns match a separator or a comment after a rule, which would become part of the resource's name by
-// mistake. systemd removes the space before a comment that follows a quoted value. "invoice #{id}" and "build #1" are
-// names, and do not match.
+// These patterns detect a separator or a comment at the end of a --rule, which would become part of the resource's name
+// by mistake. A comment need not follow a space, because systemd removes the space after a quoted value. Valid names
+// such as "invoice #{id}" and "build #1" do not match.
 var (
 	ruleSeparator = regexp.MustCompile(`[,;\\]$`)
 	ruleComment   = regexp.MustCompile(`#\s|\s#($|[^{0-9])`)
 )
 
-// splitRules returns the rules in the values of --rule. A value that has several rules is split into lines. A value
-// with a single rule may span lines.
+// splitRules returns the rules in the values of --rule. A value with more than one "=>" has one rule on each line. Any
+// other value is a single rule, even if it spans lines.
 func splitRules(values []string, logger hclog.Logger) (rules []string, _ error) {
 	for _, value := range values {
 		if strings.Count(value, "=>") < 2 {

@@ -99,7 +99,9 @@ func (v *fenceVerify) check(
 	if v.Paths == "" && len(target.Paths()) == 0 {
 		return report, lease.BadRequest("--paths", "is required for %s", v.Target.Kind())
 	}
-	if v.Dev && len(target.Paths()) == 0 { // only a proxy has no built-in write paths, and only a proxy can confirm tokens
+	// A proxy that confirms tokens with its cluster would reject the tokens of the temporary cluster that --dev starts.
+	// Only a proxy has no built-in write paths.
+	if v.Dev && len(target.Paths()) == 0 {
 		if about, err := target.About(ctx); err == nil && about.ConfirmsTokens {
 			return report, lease.BadRequest("--dev", "cannot test a proxy that has --authority; give its cluster in --endpoints")
 		}
@@ -120,8 +122,9 @@ func (v *fenceVerify) check(
 			return report, err
 		}
 		options.Resource, options.Owners = v.Resource, true
-		// A closed terminal or pipe must not kill the process before the check has restored the user's data. SIGPIPE
-		// does not interrupt the check, because a restart of the store can cause that signal too.
+		// The check is about to write to the user's own data. Catch SIGHUP and SIGPIPE, so that a closed terminal or
+		// pipe cannot kill the process before it has restored that data. SIGHUP cancels the check. SIGPIPE does not,
+		// because a restart of the store can also cause SIGPIPE.
 		var stop context.CancelFunc
 		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
 		defer stop()
@@ -150,7 +153,9 @@ func (v *fenceVerify) check(
 		case markErr != nil:
 			return report, markErr
 		case !options.Owners:
-			dev.Floor = lease.Token(mark.Number) // start the tokens above the probe resource's mark, which is the guard's minimum mark
+			// Start the temporary cluster's tokens above the test resource's mark, or the guard would reject them as
+			// stale.
+			dev.Floor = lease.Token(mark.Number)
 		case mark.Number > 0:
 			return report, hint.With(
 				lease.BadRequest("--dev", "tokens start at 1, but the mark of %s is %d", v.Resource, mark.Number),
@@ -169,7 +174,8 @@ func (v *fenceVerify) check(
 		return report, err
 	}
 	if !v.Dev {
-		if _, err := c.Floor(ctx); err != nil { // waits for a leader: a starting cluster has no ID
+		// Wait for a leader by reading the floor, because a cluster that is still starting has no ID to report.
+		if _, err := c.Floor(ctx); err != nil {
 			return report, err
 		}
 		cluster, err := c.Cluster(ctx)

@@ -81,9 +81,9 @@ func printFinished(w io.Writer, p *recovery.Plan) {
 	}
 }
 
-// describeKept says what a restore or a recovery does with the leases that it keeps. resources is the number of held
-// resources, and longest is the time until the last lease ends. Leases that are only records, as of lock --once, block
-// no work, so the nodes leave them out of both figures.
+// describeKept returns a message about the leases that are still held after a restore or a recovery. resources is the
+// number of held resources, and longest is the time until the last lease ends. Both figures omit leases that only store
+// a fact, such as the success of a lock --once job, because such leases block no work.
 func describeKept(resources int, longest time.Duration) string {
 	if resources == 0 {
 		return "No resource is held."

@@ -127,8 +127,9 @@ func printStep(w io.Writer, title string, commands ...string) {
 	}
 }
 
-// copyCommands returns the shell commands that copy each node's files to its machine, whether new or running. The files
-// arrive in a subdirectory and get their owner there, so a node never finds an incomplete or unreadable file.
+// copyCommands returns the shell commands that copy each node's files to its machine. They are safe for a running node:
+// they copy the files to a subdirectory, set their owner, and only then move them into place. The node therefore never
+// finds an incomplete or unreadable file.
 func copyCommands(nodes []setup.Written) (commands []string) {
 	for _, n := range nodes {
 		if n.InPlace {

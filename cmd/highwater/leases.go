@@ -324,8 +324,8 @@ func (t *token) Run(ctx context.Context, c *client.Client, out *streams) error {
 	})
 }
 
-// leaseTable prints a table of leases. A remark about a lease goes in the lease's row, because scripts take each line
-// for a lease, and cron mails whatever is on stderr.
+// leaseTable prints a table of leases. A remark about a lease goes at the end of the lease's row. On a line of its own,
+// a script would take the remark for a lease, and on stderr, cron would mail it.
 func leaseTable(w io.Writer, leases []lease.Lease, describe func(record) string) {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "RESOURCE\tTOKEN\tHOLDER\tREMAINING\tTTL\tGRANTED AT")

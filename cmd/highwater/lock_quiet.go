@@ -33,15 +33,16 @@ func (l lockJob) explainSkip(ctx context.Context, held error) error {
 func (l lockJob) findOverdue(ctx context.Context) (_ lease.Lease, found bool, _ error) {
 	period := l.MinHold
 	if l.Once != nil {
-		period = 2 * l.Wait // this host's wait, and as long again for a host that started earlier
+		// Allow twice --wait, because the holder may have started up to one --wait before this host began to wait.
+		period = 2 * l.Wait
 	}
 	if period == 0 {
 		return lease.Lease{}, false, nil
 	}
 	holders, err := l.holders(ctx)
 	for _, holder := range holders {
-		// A node that has not applied the grant yet reports no minimum hold, so the lease's age must exceed the period
-		// too.
+		// Skip a lease that is younger than the period. The minimum hold, which is read below, is not enough: a node
+		// that has not applied the grant yet reports none, and the lease would look overdue.
 		if time.Since(holder.GrantedAt) <= period {
 			continue
 		}

@@ -17,9 +17,9 @@ const (
 	// minSealWait is how long the seals may take even if less is left of --wait. Without a limit, one stuck host would
 	// keep the lease, and all other hosts would silently skip the job.
 	minSealWait = 30 * time.Second
-	// minDrainTime is the least time that a seal waits for a draining proxy. It outlasts a proxy with default settings,
-	// which lets an older write run for as long as a quarantine, then aborts the write, and then quarantines its
-	// resource.
+	// minDrainTime is the least time that a seal waits for a proxy that is draining, which means waiting for a write
+	// with an older token. By default, a proxy lets that write run for DefaultQuarantine, aborts it, and then blocks
+	// the resource for another DefaultQuarantine.
 	minDrainTime = 2*fencehttp.DefaultQuarantine + minSealWait
 	// sealRetryDelay is the pause between attempts to seal. It is short, because a busy guard has already made the
 	// previous attempt wait.
@@ -53,11 +53,11 @@ func parseSealTargets(ctx context.Context, values []string, flags tlsLoader) ([]
 	return targets, nil
 }
 
-// sealAll presents the token of ctx to each target in turn. It names no holder, because a guard would then reject the
-// job's writes under any other name.
+// sealAll presents the token of ctx to each target in turn. It omits the holder's name, because a guard that has seen a
+// name rejects the job's writes if they present the token under another name.
 //
-// limit is the time for all targets together. A proxy that is draining gets at least minDrainTime, which does not count
-// against the other targets.
+// limit is the time for all targets together. A proxy that is waiting for an older write gets at least minDrainTime,
+// which does not count against the other targets.
 func sealAll(ctx context.Context, targets []sealTarget, limit time.Duration, note func(string)) error {
 	tokens := fence.Tokens(ctx)
 	for i := range tokens {

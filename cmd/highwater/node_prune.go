@@ -179,8 +179,9 @@ func planPrune(seen wire.Cluster, keep []string) ([]string, error) {
 	return surplus, nil
 }
 
-// leftPaused returns the paused voters of a cluster that grants without them. Such voters count as down. If the pause
-// has stopped grants, leftPaused returns none: a recovery is in progress, which restarts and removes paused nodes.
+// leftPaused returns the voters that are still paused although the rest of the cluster grants leases. The caller counts
+// them as down. If so many voters are paused that grants have stopped, leftPaused returns none: a recovery is then in
+// progress, and must be able to restart and remove paused nodes.
 func leftPaused(seen wire.Cluster) (paused []string) {
 	voters, granting := 0, 0
 	for _, n := range seen.Nodes {

@@ -13,14 +13,16 @@ const restartOverride = "repair the cluster first; to override this check, set s
 	"--no-hooks, and do not lower replicas (see Upgrade in docs/deploy.md)"
 
 // checkRestart returns an error if a StatefulSet's rolling update could lose the quorum. pods lists the node IDs by
-// ordinal. The controller restarts pods from the last to the first and waits for each, but before Kubernetes 1.37 it
-// ignores the state of the pods that it has not reached. The chart's check.yaml applies the same rule to readiness.
+// ordinal. The chart's check.yaml applies the same rule to the pods' readiness.
 //
-// The update is safe if one more voter may fail. Otherwise it can proceed only if the controller reaches every pod that
-// is not a healthy voter before it reaches any healthy voter. A pod that is not a healthy voter is about to join, or is
-// where a failed upgrade stopped. A voter that was left paused counts as unhealthy.
+// Kubernetes restarts the pods from the highest ordinal down, and waits for each. Before version 1.37, it does so even
+// if a pod with a lower ordinal is down. The update is therefore allowed in two cases:
 //
-// A healthy cluster of one or two nodes therefore passes, although no restart of it can keep the quorum.
+//   - The cluster can lose one more voter.
+//   - Every pod that is not a healthy, unpaused voter restarts before any pod that is. Such a pod is about to join, or
+//     is where a failed upgrade stopped.
+//
+// A healthy cluster of one or two nodes passes by the second rule, although no restart of it can keep the quorum.
 func checkRestart(seen wire.Cluster, pods []string, rollback bool) error {
 	if seen.Tolerance() > 0 {
 		return nil

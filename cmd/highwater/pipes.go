@@ -25,8 +25,8 @@ func isPipe(path string) bool {
 // pipeReads holds the results of readOnce.
 var pipeReads sync.Map
 
-// readOnce returns the result of the first read of a source. Credentials in a pipe can be read only once, but a command
-// that asks every endpoint has a client for each.
+// readOnce calls read the first time that it is given source, and returns the cached result afterwards. A pipe with
+// credentials can be read only once, but a command may need them for several clients, one for each endpoint.
 func readOnce[T any](source any, read func() (T, error)) (T, error) {
 	first, _ := pipeReads.LoadOrStore(source, sync.OnceValues(read))
 	return first.(func() (T, error))()
@@ -77,7 +77,8 @@ func openRereadable(ctx context.Context, path string) (_ io.ReadSeekCloser, err 
 		return nil, err
 	}
 	copied := make(chan error, 1)
-	go func() { // a read from stdin cannot be cancelled
+	// Copy in a goroutine, so that this function can return when ctx ends. A read from stdin cannot be cancelled.
+	go func() {
 		_, err := io.Copy(s, source)
 		if err == nil {
 			_, err = s.Seek(0, io.SeekStart)

@@ -39,7 +39,8 @@ func (r *revoke) Run(ctx context.Context, c *client.Client, out *streams) error 
 	record, isRecord := recordOf(held)
 	if token == 0 {
 		switch vacant, _ := errors.AsType[*lease.Error](err); {
-		case isRecord: // print no holder: no process holds a record, and the result describes it
+		// The lease only stores a fact, such as a job's success, and no process holds it. So print no holder.
+		case isRecord:
 			token = held.Token
 		case err == nil:
 			token = held.Token
@@ -64,7 +65,9 @@ func (r *revoke) Run(ctx context.Context, c *client.Client, out *streams) error 
 		return out.print(revoked, func(w io.Writer) { fmt.Fprintf(w, "revoked token %d\n%s\n", token, printable.Line(revoked.Note)) })
 	}
 	state := before.State
-	if state == lease.StateCurrent && before.MinHoldRemaining > 0 { // read the state again, because the lease may have ended meanwhile
+	// If the lease ended just before the revocation, only its minimum hold was revoked. Read the token again to find
+	// out.
+	if state == lease.StateCurrent && before.MinHoldRemaining > 0 {
 		if after, err := c.Token(ctx, token); err == nil && after.State != lease.StateRevoked {
 			state = after.State
 		}

@@ -49,7 +49,9 @@ func (s *status) Run(ctx context.Context, out *streams) error {
 		return nil
 	}
 	if at := slices.IndexFunc(views, func(v survey.View) bool { return survey.IsRefusal(v.Err) }); at >= 0 {
-		return views[at].Err // return the refusal, because a node that refused the request may know a leader
+		// A node has rejected the request, for example its API key. Report that rather than no-leader, because that
+		// node may know a leader.
+		return views[at].Err
 	}
 	return errNoLeaderSeen
 }

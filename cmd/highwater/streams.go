@@ -52,8 +52,8 @@ func (s *streams) print(value any, text func(io.Writer)) error {
 	return outputError(err)
 }
 
-// outputError wraps an error from printing a result, so that the command fails instead of appearing to succeed. outputError(nil) is
-// nil.
+// outputError wraps an error from printing a result, so that the command fails instead of appearing to succeed. It
+// returns nil if err is nil.
 func outputError(err error) error {
 	if err == nil {
 		return nil

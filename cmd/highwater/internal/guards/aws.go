@@ -74,8 +74,9 @@ func s3Endpoint(ctx context.Context, profile aws.Config) string {
 		ofService, aws.ToString(profile.BaseEndpoint), "https://s3.amazonaws.com"))
 }
 
-// loadProfile reads the shared AWS files. The SDK silently skips a profile that follows a byte order mark, and
-// accepts only paths, so it gets a private, short-lived copy of such a file.
+// loadProfile reads the shared AWS config and credentials files. The SDK silently skips a profile that follows a byte
+// order mark, so such a file is decoded first. The SDK accepts only paths, so it gets the decoded text in a private
+// temporary file.
 func loadProfile(ctx context.Context, env config.EnvConfig, sdkHTTP config.HTTPClient) (aws.Config, error) {
 	paths := []string{
 		cmp.Or(env.SharedConfigFile, config.DefaultSharedConfigFilename()),

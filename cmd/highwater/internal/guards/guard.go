@@ -16,14 +16,14 @@ type kind struct {
 
 	unsupported error // why this platform lacks the kind; the other fields are then empty
 
-	// zero is an empty guard of the type that open returns. Its methods show, without connecting, which commands the
-	// kind supports.
+	// zero is an unopened guard of the type that open returns. Type assertions on it show which commands this kind of
+	// store supports, without connecting.
 	zero guard
 	open func(ctx context.Context, target string) (guard, error)
 	// check validates a target without connecting.
 	check func(ctx context.Context, target string) error
-	// probe returns the target for the conformance check. The result has connections of its own, so the caller must
-	// close it.
+	// probe connects to the store for the conformance check of fence verify. The result has connections of its own, so
+	// the caller must close it.
 	probe func(ctx context.Context, target string) (conform.Target, error)
 
 	// The following fields may be nil.
@@ -78,8 +78,8 @@ type (
 	pruner interface {
 		prune(ctx context.Context, p fence.Prune) (fence.Pruned, error)
 	}
-	// markReader returns a resource's mark, and where the mark is stored. For a guard without this interface, the
-	// kind's probe reads the mark.
+	// markReader is a guard that can return a resource's mark, and where the mark is stored. For other guards, the mark
+	// is read through the connection that kind.probe opens.
 	markReader interface {
 		mark(ctx context.Context, resource string) (fence.Mark, string, error)
 	}

@@ -10,8 +10,9 @@ import (
 // redialAfter is how long a dial may go unanswered before another dial starts.
 const redialAfter = 2 * time.Second
 
-// proxyTransport reaches a proxy soon after its restart. A proxy that is stopping ignores attempts to connect, and
-// Linux retries a connection ever more rarely: after the attempt at 19 s, the next is at 35 s.
+// proxyTransport is an HTTP transport that keeps starting new dials, so that it reaches a restarted proxy quickly. A
+// proxy that is stopping drops connection attempts, and a single dial would back off for too long: after its attempt at
+// 19 s, Linux next tries at 35 s.
 var proxyTransport = func() *http.Transport {
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.DialContext = redialing(t.DialContext)

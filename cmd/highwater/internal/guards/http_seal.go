@@ -43,5 +43,5 @@ func isDisconnect(err error) bool {
 	op, _ := errors.AsType[*net.OpError](err)
 	ignored := op != nil && op.Op == "dial" && op.Timeout() // a proxy that is stopping ignores dials
 	return socket || ignored || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
-		errors.Is(err, net.ErrClosed) || strings.Contains(err.Error(), "server closed idle connection") // an unexported error of net/http
+		errors.Is(err, net.ErrClosed) || strings.Contains(err.Error(), "server closed idle connection") // net/http does not export this error
 }

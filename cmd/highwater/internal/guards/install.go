@@ -42,8 +42,8 @@ type installFlag struct {
 	name  string
 	sets  fence.Keep      // the stored option that the flag replaces, if any
 	given bool            // whether the flag is on the command line
-	asks  bool            // whether the flag has a value that only some kinds support
-	kinds func(kind) bool // reports whether a kind supports such a value
+	asks  bool            // whether the flag's value asks for a feature that only some kinds of store have
+	kinds func(kind) bool // reports whether a kind of store has the feature that the flag asks for
 }
 
 func (o *InstallOptions) flags() []installFlag {

@@ -8,7 +8,8 @@ import (
 	"github.com/highwater/highwater/internal/printable"
 )
 
-// privileges lists what roles may do with a guard. Each element is the warning to show if that privilege is lost.
+// privileges lists what database roles may do with a guard. Each privilege is represented by the warning to show if an
+// uninstall takes it away.
 type privileges []fence.Finding
 
 // privilegeReader is a guard that grants privileges to roles, as writers or maintainers. If the guard cannot be read,

@@ -15,8 +15,9 @@ import (
 // LastToken asks a cluster for the last token that it has issued.
 type LastToken func(context.Context) (lease.Token, error)
 
-// Unissued lists the marks that a cluster has never issued. A mark that equals the last token + 1 is not among them: it
-// is what raise --from-authority sets, and it locks nobody out.
+// Unissued lists a guard's marks that are above the cluster's last token, and so make the guard reject valid tokens. It
+// omits a mark that equals the last token + 1. fence raise --from-authority sets such marks, and the next token is
+// accepted.
 type Unissued struct {
 	LastToken lease.Token `json:"last_token"`
 	// Highest is the highest of the marks, or 0 if there are none.
@@ -108,7 +109,8 @@ type Reset struct {
 	Applied bool        `json:"applied"`
 	// Skipped counts the marks that changed during the reset, and were left alone.
 	Skipped int `json:"skipped,omitzero"`
-	// Minimum is the minimum mark, if that mark is too high and the reset covers only one resource.
+	// Minimum is set if a reset of one resource finds that the guard's minimum mark, which applies to every resource,
+	// is also too high. It is the value of that mark, which this reset does not lower.
 	Minimum lease.Token `json:"minimum,omitzero"`
 }
 

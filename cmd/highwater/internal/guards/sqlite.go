@@ -59,7 +59,9 @@ func (g sqliteGuard) install(ctx context.Context, o InstallOptions) (Installatio
 }
 
 func (g sqliteGuard) status(ctx context.Context) (Report, error) {
-	blockers := sqliteBlockers(ctx, g.file) // must run before the first query opens the file
+	// Look for a stalled writer before the first query opens the database. The search opens and closes the file, which
+	// would release this process's locks on it.
+	blockers := sqliteBlockers(ctx, g.file)
 	got, err := sqlite.Status(ctx, g.db)
 	if err == nil {
 		got.Findings = append(got.Findings, trace.Findings(ctx, g.traced())...)

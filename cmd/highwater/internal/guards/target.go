@@ -44,7 +44,7 @@ func (t *Target) UnmarshalText(text []byte) error {
 		return known.unsupported
 	}
 	if strings.HasPrefix(rest, "//") {
-		rest = strings.TrimRight(rest, "\r\n") // as read from a secret file
+		rest = strings.TrimRight(rest, "\r\n") // a URL that was read from a secret file may end in a newline
 	}
 	t.text, t.kind = scheme+":"+rest, known
 	return nil
@@ -124,8 +124,9 @@ func (t Target) Verify(ctx context.Context) (Report, error) {
 	return use(ctx, t, func(g guard) (Report, error) { return g.verify(ctx) })
 }
 
-// Floor returns the highest mark. Its callers rely on the result being above every token in use, so its errors never
-// suggest installing a guard, which would have no marks.
+// Floor returns the guard's highest mark, which callers take as a bound on every token that the store has seen. If no
+// guard is installed, the error therefore advises against installing one: a new guard has no marks, and would give too
+// low a result.
 func (t Target) Floor(ctx context.Context) (lease.Token, error) {
 	mark, err := use(ctx, t, func(g guard) (lease.Token, error) { return g.floor(ctx) })
 	if errors.Is(err, t.kind.notInstalled) {

@@ -21,10 +21,10 @@ type verifiedToken struct {
 // size estimates the token's memory, in bytes.
 func (t *verifiedToken) size() int { return len(t.text)*5/4 + 300 }
 
-// cache spares later requests with the same token the signature check.
+// cache holds verified identity tokens, so that later requests with the same token skip the signature check.
 //
-// Its hash has a secret seed, and texts are compared only if all 64 bits match. The time of a lookup therefore reveals
-// nothing about the tokens of other clients.
+// Tokens are looked up by a 64-bit hash with a secret seed, and their texts are compared only if the hashes match. The
+// time of a lookup therefore reveals nothing about the tokens of other clients.
 type cache struct {
 	seed maphash.Seed
 

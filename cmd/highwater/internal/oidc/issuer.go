@@ -17,8 +17,11 @@ import (
 type timing struct {
 	refresh            time.Duration // the interval after a successful fetch
 	minRetry, maxRetry time.Duration // the delay after a failure doubles from minRetry to maxRetry
-	minInterval        time.Duration // the least interval between fetches that tokens cause; new key IDs are limited separately
-	maxWait            time.Duration // how long after the start of a fetch requests still wait for it
+	// minInterval is the least time between fetches that tokens with an unknown key ID cause. It applies separately to
+	// key IDs that are seen for the first time, and to repeated IDs.
+	minInterval time.Duration
+	// maxWait is how long requests wait for a fetch, counted from the start of the fetch.
+	maxWait time.Duration
 }
 
 var defaultTiming = timing{
@@ -26,7 +29,7 @@ var defaultTiming = timing{
 	minInterval: 5 * time.Second, maxWait: 2 * time.Second,
 }
 
-// maxMissingKeys is how many unknown or withdrawn key IDs an issuer remembers; see issuer.missingKeys.
+// maxMissingKeys is how many unknown or withdrawn key IDs an issuer remembers in issuer.missingKeys.
 const maxMissingKeys = 32
 
 // issuer keeps the signing keys of one issuer up to date. Only its goroutine fetches them.
@@ -45,20 +48,22 @@ type issuer struct {
 	lastSuccess time.Time
 	keysAsOf    time.Time // the start of the last successful fetch
 
-	// New key IDs have a rate limit of their own. Otherwise, one client that keeps sending a wrong token would use up
-	// the fetches, and valid tokens would be rejected after the issuer has changed its key.
+	// A token with an unknown key ID causes a fetch. IDs that are seen for the first time have a rate limit separate
+	// from that of repeated IDs. Otherwise, one client that keeps sending a wrong token would use up the limit, and
+	// valid tokens would be rejected after the issuer has changed its key.
 	missingKeys    []missingKey // the latest key IDs that caused a fetch, or were withdrawn
 	demanded       time.Time    // the start of the last fetch for a key ID in missingKeys
 	demandedForNew time.Time    // the start of the last fetch for a new key ID
 }
 
-// missingKey is a key ID, and the arrival of the token for which it was first fetched.
+// missingKey is the ID of a signing key that the node lacks. since is when a token with that ID first caused a fetch.
 type missingKey struct {
 	id    string
 	since time.Time
 }
 
-// These errors say why the issuer may have a key that this node lacks. Each completes a sentence about the node.
+// These errors say why the node cannot tell whether the issuer has a signing key. Their texts are fragments, for a
+// message such as "this node ... cannot fetch the keys of ISSUER".
 var (
 	errCannotFetch = errors.New("cannot fetch")
 	errNotFetched  = errors.New("has yet to fetch")
@@ -159,7 +164,8 @@ func (i *issuer) finish(ok bool, next time.Duration) {
 	i.due, i.done = time.Now().Add(next-rand.N(next/10)), make(chan struct{})
 }
 
-// advance brings the next fetch forward as far as the rate limit for the key ID allows. The caller holds i.mu.
+// advance schedules the next fetch of the issuer's keys as early as the rate limit allows, because a token has the
+// unknown key ID id. isNew selects the limit for IDs that are seen for the first time. The caller holds i.mu.
 func (i *issuer) advance(id string, isNew bool, now time.Time) {
 	last := &i.demanded
 	if isNew {
@@ -182,8 +188,9 @@ func (i *issuer) advance(id string, isNew bool, now time.Time) {
 	}
 }
 
-// refreshNow asks for a fetch on behalf of a token with the given key ID, and waits for it if it has begun. It returns
-// nil only if the latest fetch has succeeded, and began after that ID first arrived.
+// refreshNow requests a fetch of the issuer's keys, because a token has the unknown key ID id. It waits for the fetch
+// unless the rate limit delays it. It returns nil only if the keys are recent enough to decide about id: the latest
+// fetch has succeeded, and began after id was first seen.
 func (i *issuer) refreshNow(ctx context.Context, id string) error {
 	i.mu.Lock()
 	now := time.Now()

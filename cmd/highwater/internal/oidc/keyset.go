@@ -65,9 +65,8 @@ func canVerify(key jose.JSONWebKey) bool {
 // tenantID matches the ID of a Microsoft Entra tenant in an issuer's URL.
 var tenantID = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
 
-// signsFor reports whether the restrictions in a JWK allow it to verify the tokens of issuer.
-//
-// They do not if its use or key_ops is not for signatures, or if its issuer names another Microsoft Entra tenant.
+// signsFor reports whether the JSON Web Key jwk may verify the tokens of issuer. It may not if its field use or key_ops
+// excludes signatures, or if its field issuer names another Microsoft Entra tenant.
 func signsFor(issuer string, jwk []byte) bool {
 	var key struct {
 		Use        string   `json:"use"`

@@ -24,8 +24,8 @@ import (
 const (
 	// maxToken limits a token, in bytes.
 	maxToken = 16 << 10
-	// clockSkew is how far a node's clock may lag behind an issuer's. It does not extend a token's life: tokens are used
-	// from the moment they are issued, but replaced long before they expire.
+	// clockSkew is how far a node's clock may lag behind an issuer's, so that a token that was just issued is accepted.
+	// Expiry gets no such allowance, because clients replace their tokens long before they expire.
 	clockSkew = time.Minute
 )
 

@@ -27,7 +27,8 @@ type auditFile struct {
 
 // openAudit opens the file of --audit-log. The path "-" selects stderr, which also has the node's log.
 //
-// A full disk is no error: it does not stop a running node, so it must not keep that node from restarting.
+// If the disk is full, openAudit only logs a warning. A full audit disk does not stop a running node, so it must not
+// keep the node from restarting either.
 func openAudit(path string, stderr io.Writer, logger hclog.Logger) (io.Writer, error) {
 	if path == "-" {
 		if buffer, ok := stderr.(*logbuf.Writer); ok {

@@ -87,8 +87,8 @@ func (s *Config) joinTLS() (*tls.Config, error) {
 	return config, nil
 }
 
-// survey returns each URL's view of its cluster. The view is zero if the request failed. The error is that of the
-// first URL that leads to a server but gave no view.
+// survey asks each --join URL for its view of the cluster. A view is zero if its request failed. A URL with no server
+// behind it causes no error. Of all other failures, survey returns the first.
 func (t joinTarget) survey(ctx context.Context, config *tls.Config) ([]wire.Cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()

@@ -18,7 +18,8 @@ import (
 
 type vacancyKey struct{}
 
-// watchVacancy returns a context for a request through newSurveyClient, and a flag that is set if its URL is vacant.
+// watchVacancy returns a context for a request through newSurveyClient. The request sets the returned flag if its URL
+// is vacant, which means that no server is behind it.
 func watchVacancy(ctx context.Context) (context.Context, *atomic.Bool) {
 	vacant := new(atomic.Bool)
 	return context.WithValue(ctx, vacancyKey{}, vacant), vacant
@@ -38,8 +39,9 @@ func newSurveyClient(config *tls.Config) *http.Client {
 	}
 }
 
-// vacancyTransport sets the flag of watchVacancy. The client's error cannot be used for that, because it is the same
-// for every failed connection.
+// vacancyTransport detects that no server is behind a URL, and then sets the flag that watchVacancy has put in the
+// request's context. This needs a transport, because the Highwater client returns the same error for every failed
+// connection.
 type vacancyTransport struct{ next http.RoundTripper }
 
 func (t vacancyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
@@ -49,8 +51,8 @@ func (t vacancyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	})
 	resp, err := t.next.RoundTrip(req.WithContext(ctx))
 	if vacant, ok := ctx.Value(vacancyKey{}).(*atomic.Bool); ok {
-		// A connection that is closed after a TLS handshake does not make the URL vacant, because TLS 1.3 rejects this
-		// node's certificate that way.
+		// If the connection is closed after a TLS handshake, a server exists, so the URL is not vacant. That is how a
+		// TLS 1.3 server rejects this node's client certificate.
 		vacant.Store(err == nil && hasNoBackend(resp) || err != nil && !secured.Load() && reachedNoServer(err))
 	}
 	return resp, err

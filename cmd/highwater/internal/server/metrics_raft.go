@@ -12,8 +12,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// addRaft exports the metrics of Raft and its stores. They report to a global sink, so this works only in a
-// process with one node. A build tag selects the sink's module, and package compat follows it.
+// addRaft exports the metrics of Raft and its stores. They report to a global sink, so this works only in a process
+// with one node. A build tag decides whether Raft uses armon/go-metrics or hashicorp/go-metrics, and the imported
+// package compat makes the same choice.
 func addRaft(registry *prometheus.Registry) error {
 	sink := &raftSink{series: map[string]raftSeries{}}
 	if err := registry.Register(sink); err != nil {

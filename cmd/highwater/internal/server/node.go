@@ -77,7 +77,8 @@ func startNode(ctx context.Context, config cluster.Config, api apiConfig) (*Node
 		api.Listener.Close()
 		return nil, err
 	}
-	if opened.HasStoredPause() { // pause the API too, before it serves; the cluster node opened paused
+	// If the data directory stores a pause, the cluster node has opened paused. Pause the API too, before it serves.
+	if opened.HasStoredPause() {
 		pause.begin()
 	}
 	api.Metrics.MustRegister(opened)
@@ -127,7 +128,8 @@ type authority struct {
 	pause *pause
 }
 
-// httpapi looks for these interfaces at run time, so a mismatch would otherwise compile.
+// Check at compile time that authority implements httpapi's optional interfaces. httpapi finds them by type assertion,
+// so a wrong method signature would otherwise disable a feature in silence.
 var (
 	_ httpapi.SequenceDeleter = authority{}
 	_ httpapi.Recoverer       = authority{}
@@ -142,8 +144,8 @@ func (a authority) AddNode(ctx context.Context, n wire.AddNode) (string, error) 
 	return a.AddMember(ctx, joiner)
 }
 
-// Wait serves until ctx is cancelled or the node fails, then closes the node and returns any error. A removed node
-// that would rejoin waits for ctx instead.
+// Wait serves until ctx is cancelled or the node fails. It then closes the node and returns any error. If the node was
+// removed from the cluster and would join again at its next start, Wait instead idles until ctx is cancelled.
 func (n *Node) Wait(ctx context.Context) error {
 	var reason error
 	select {

@@ -20,9 +20,11 @@ var errPaused = &lease.Error{
 	Code: lease.CodeNoLeader, Applied: lease.AppliedNo, Detail: "grants are paused on this node", Procedure: SeePaused,
 }
 
-// pause keeps a node from returning new tokens and sequence values. A pause begins only when the process starts, so no
-// request is in flight then. It comes from --paused or from the data directory. A node does not store that it was
-// resumed from --paused, because a restored disk would bring back an outdated record.
+// pause keeps a node from returning new tokens and sequence values. It comes from --paused or from the data directory.
+// A pause begins only when the process starts, so no request is in flight then.
+//
+// A node with --paused is paused again at every start, even after it was resumed. The resume is not stored, because a
+// disk that is restored from a backup would bring it back, and would skip a pause that is needed.
 type pause struct {
 	active atomic.Bool
 	logger hclog.Logger

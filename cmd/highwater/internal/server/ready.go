@@ -7,9 +7,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Ready returns nil if the cluster node is ready and is also a voter. The vote matters because rolling updates and
-// disruption budgets stop another node as soon as this node is ready. The cluster's own check cannot require a vote,
-// because only a ready node is promoted.
+// Ready returns nil if the node is ready and is also a voter. Rolling updates and disruption budgets stop the next node
+// as soon as this node is ready, so this node must already count toward the quorum. cluster.Node.Ready cannot have that
+// condition, because the leader promotes a node only once it is ready.
 func (a authority) Ready() error {
 	if err := a.Node.Ready(); err != nil || a.voter.Load() {
 		return err
@@ -19,6 +19,8 @@ func (a authority) Ready() error {
 	if !slices.ContainsFunc(seen.Nodes, isOwnVote) {
 		return &lease.Error{Code: lease.CodeNoLeader, Detail: "the node is not a voter yet", Leader: seen.Leader}
 	}
-	a.voter.Store(true) // cached: every event stream asks regularly, and a node loses its vote only by stopping
+	// Cache the result, because every event stream calls Ready regularly. A running node never goes back to being a
+	// nonvoter.
+	a.voter.Store(true)
 	return nil
 }

@@ -20,8 +20,8 @@ import (
 // restartCheckInterval is how often a running node repeats the checks of its start.
 const restartCheckInterval = 5 * time.Second
 
-// restartCheck finds files with which the node would not work after a restart. A running node keeps their previous
-// contents, so it would otherwise look healthy until then.
+// restartCheck detects changes to the node's files, such as its certificates, that would make the next start fail. A
+// running node keeps using the contents that it has loaded, so it would otherwise look healthy until it restarts.
 type restartCheck struct {
 	config  *Config
 	sources tlsSources

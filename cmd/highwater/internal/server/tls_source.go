@@ -62,7 +62,9 @@ func (s *tlsSource) load() (*loadedTLS, error) {
 	}
 	pair := config.Certificates[0]
 	roots := config.RootCAs
-	if s.port != "cluster" { // the API's CA file verifies clients, so use the certificate's own chain
+	// Except on the cluster port, the CA file verifies clients, and need not have signed this certificate. So take the
+	// certificate's CA from its own chain, to find out when that CA expires.
+	if s.port != "cluster" {
 		roots = issuerOf(pair)
 	}
 	return &loadedTLS{config, pair.Leaf, firstToExpire(pair, roots)}, nil
@@ -80,7 +82,8 @@ func issuerOf(pair tls.Certificate) *x509.CertPool {
 	return pool
 }
 
-// firstToExpire returns the certificate that limits the life of pair's longest-lived chain.
+// firstToExpire returns the certificate whose expiry ends the validity of pair: the leaf, or a CA that expires earlier.
+// If several chains lead to roots, it considers the chain that stays valid longest.
 func firstToExpire(pair tls.Certificate, roots *x509.CertPool) *x509.Certificate {
 	options := x509.VerifyOptions{
 		Roots: roots, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
@@ -148,10 +151,13 @@ func (s *tlsSource) watch(ctx context.Context) {
 	}
 }
 
-// reload adopts the files if they have changed. It keeps the previous version if the new files cannot be read, as
-// when a certificate has been replaced but its key has not, or if only the previous version works now.
+// reload starts using the TLS files if they have changed. It keeps the previous version in these cases:
 //
-// Files that failed are read again every time, because a repair such as chown need not change their stamps.
+//   - The new files cannot be loaded, as when the certificate has been replaced but its key has not.
+//   - The new certificate is not valid now, or other nodes would reject it, and the previous certificate still works.
+//
+// Files that could not be loaded are read again at every call, because a repair such as chown does not change their
+// size or modification time.
 func (s *tlsSource) reload(now time.Time) {
 	stamps := stampsOf(s.files)
 	same, failure := slices.EqualFunc(stamps[:], s.stamps[:], unchanged), s.failure
@@ -179,7 +185,8 @@ func (s *tlsSource) reload(now time.Time) {
 	default:
 		s.loaded.Store(loaded)
 		s.remindAt = now
-		if loaded.validAt(now) { // otherwise remind logs an error
+		// Log success only for a valid certificate. For an invalid certificate, the method remind logs an error.
+		if loaded.validAt(now) {
 			s.logger.Info("reloaded the certificates", loaded.validity()...)
 		}
 	}

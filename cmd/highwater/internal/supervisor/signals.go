@@ -57,5 +57,5 @@ func catchSignals() chan os.Signal {
 	return signals
 }
 
-// discard makes a signal harmless to this process. Unlike signal.Ignore, it is not inherited.
+// discard makes this process catch and drop sig. signal.Ignore would make child processes ignore the signal too.
 func discard(sig syscall.Signal) { signal.Notify(make(chan os.Signal, 1), sig) }

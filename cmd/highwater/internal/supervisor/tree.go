@@ -42,8 +42,8 @@ func (t *tree) excludeExisting() error {
 	return err
 }
 
-// members lists the live processes. Parents come first, so a script that is being killed does not see its child die
-// and start the next command.
+// members lists the job's live processes, parents before their children. Signals are sent in that order. Otherwise a
+// shell script could see its child die, and start its next command before it is killed itself.
 func (t *tree) members() ([]process, error) {
 	table, err := listProcesses()
 	self := os.Getpid()
@@ -63,8 +63,8 @@ func (t *tree) members() ([]process, error) {
 	return slices.DeleteFunc(found, func(p process) bool { return p.exited }), err
 }
 
-// recognizes reports whether p belongs to the job, by its process group or because it was signalled earlier. Its parent
-// cannot tell that on systems where init adopts orphans.
+// recognizes reports whether p belongs to the job, because it is in the job's process group or was signalled earlier as
+// part of the job. This finds orphans on systems without subreapers, where init becomes their parent.
 func (t *tree) recognizes(p process) bool {
 	return t.group != 0 && p.group == t.group ||
 		slices.ContainsFunc(t.signalled, func(q process) bool { return q.pid == p.pid && q.group == p.group })
@@ -88,7 +88,8 @@ func (t *tree) signal(sig syscall.Signal, selected func(process) bool) (empty bo
 	return err == nil && len(members) == 0
 }
 
-// kill sends SIGKILL until no process is left and confirm agrees. It reports whether it succeeded.
+// kill sends SIGKILL to the job's processes until several scans in a row find none, and the caller's own check,
+// confirm, also returns true. It returns false if that takes longer than killTimeout.
 func (t *tree) kill(confirm func() bool) bool {
 	start := time.Now()
 	for emptyScans := 0; emptyScans < confirmingScans; {

@@ -29,7 +29,7 @@ type watchdog struct {
 
 	deadline    time.Duration
 	terminating bool
-	leftBehind  *LeftBehind // the straggler when the termination began, if any
+	leftBehind  *LeftBehind // a process that had outlived the command when the job's termination began, if any
 }
 
 // runWatchdog is the watchdog process. It must run on the main thread, to which the parent-death signal is tied.
@@ -37,7 +37,7 @@ func runWatchdog(fd int) {
 	syscall.CloseOnExec(fd)
 	conn := os.NewFile(uintptr(fd), "supervisor")
 	reports, orders := gob.NewEncoder(conn), receive[order](conn)
-	send := func(r report) { _ = reports.Encode(r) } // if the caller is dead, orders closes
+	send := func(r report) { _ = reports.Encode(r) } // ignore errors: if the supervisor has died, the channel orders closes
 
 	// Until the job starts we are in the caller's process group, and must survive its signals.
 	catchSignals()
@@ -76,9 +76,9 @@ func (w *watchdog) start(ownGroup bool) (err error) {
 	if !ownGroup {
 		attr.Sys.Pgid = w.group
 	}
-	// Leave the caller's process group before starting the command, which can run before the watchdog is scheduled
-	// again. From then on, a signal to that group must miss the watchdog. The exception is a group that belongs to an
-	// outer PID namespace: it has no ID here, so the command can only inherit it.
+	// Leave the caller's process group before starting the command, so that no signal to that group can hit the
+	// watchdog while the command runs. The exception is a group that belongs to an outer PID namespace. It has no ID
+	// here, so the command can join it only by inheriting it from the watchdog.
 	if ownGroup || w.group != 0 {
 		if err := leaveGroup(); err != nil {
 			return err
@@ -95,8 +95,8 @@ func (w *watchdog) start(ownGroup bool) (err error) {
 	if ownGroup {
 		w.job.group = w.pid
 	}
-	// The command has inherited the session, so the watchdog can leave the session too. A parent elsewhere in the same
-	// session keeps the job's group from being orphaned, and Ctrl-Z would then stop the job even with no shell to resume
+	// Leave the session too, now that the command has inherited it. If the watchdog stayed, the kernel would never
+	// treat the job's process group as orphaned. Ctrl-Z would then suspend the job even if there is no shell to resume
 	// it.
 	_, _ = syscall.Setsid() // fails only for a group leader
 	return nil
@@ -132,7 +132,9 @@ func (w *watchdog) watch(orders <-chan order, children <-chan os.Signal) report 
 			wait = w.deadline - now() - w.KillMargin
 		}
 		if !hasSubreaper && w.pid == 0 {
-			children = nil // ignore SIGCHLD: the only child left is ps, whose exit must not cause another scan
+			// The command has exited, so stop listening for SIGCHLD. The only children from now on are the ps processes
+			// that scan the process table, and each of their exits would cause another scan.
+			children = nil
 		}
 		select {
 		case <-time.After(min(wait, pollInterval)):
@@ -211,7 +213,8 @@ func (w *watchdog) finished() bool {
 			return false
 		}
 		members, err := w.job.members()
-		if err != nil || children && len(members) == 0 { // the process table hides some of our descendants
+		// If the scan failed, or missed children that are known to exist, assume that the job still runs.
+		if err != nil || children && len(members) == 0 {
 			return false
 		}
 		for _, p := range members {

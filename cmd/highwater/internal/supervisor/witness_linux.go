@@ -8,16 +8,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// witness distinguishes a signal sent to our process group (Ctrl-C, "kill %1") from a signal sent to this process
-// alone. A job in the same group has already received the former, and many programs skip their cleanup on a second
-// signal.
+// witness tells whether a signal was sent to our whole process group (Ctrl-C, "kill %1"), or to this process alone. A
+// job in the same group has already received a signal to the group. That signal must not be forwarded, because many
+// programs skip their cleanup on a second signal.
 //
-// A signal does not carry that distinction. So an idle cat(1) sits in the group with the signals blocked, and they
-// show up as pending there. It cannot be this executable, because the Go runtime unblocks them. Without cat, every
-// signal is forwarded.
+// The signal itself does not say how it was sent. So witness keeps an idle cat(1) in the group, with signals blocked. A
+// signal to the group then shows up as pending in cat. A copy of this executable would not work, because the Go runtime
+// unblocks signals. Without cat, every signal is forwarded.
 type witness struct {
 	cat  *exec.Cmd
-	seen signalSet // signals that earlier cat processes saw, and that nobody has asked about
+	seen signalSet // signals to the group that earlier cat processes got, and that the method received has not reported yet
 }
 
 func newWitness() *witness {
@@ -48,7 +48,8 @@ func (w *witness) received(sig syscall.Signal) bool {
 	return seen.has(sig)
 }
 
-// close stops the witness and returns the signals that nobody asked about.
+// close stops the cat process. It returns the signals to the process group that the method received has not reported
+// yet.
 func (w *witness) close() signalSet {
 	if w.cat == nil {
 		return w.seen

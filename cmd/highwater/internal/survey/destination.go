@@ -15,7 +15,8 @@ import (
 	"github.com/highwater/highwater/client"
 )
 
-// Destination is where a command that must reach every node finds a node: an endpoint, or one address of its name.
+// Destination is one place at which to reach a node. It is an endpoint's URL or, if that URL's host name resolves to
+// several machines, the URL with one of their IP addresses.
 type Destination struct {
 	Endpoint string `json:"endpoint"`
 	Address  string `json:"address,omitempty"` // set only if the name stands for several machines
@@ -48,8 +49,9 @@ func (e Endpoints) Destinations(ctx context.Context) []Destination {
 	return slices.Concat(found...)
 }
 
-// machinesOf returns the addresses of an endpoint's name, if it has several of one family and no proxy chooses among
-// them. It leaves errors to the request that follows.
+// machinesOf returns the IP addresses of an endpoint's host name, if they belong to several machines. One IPv4 and one
+// IPv6 address count as one machine. It returns nil if an HTTP proxy would resolve the name, or if the lookup fails;
+// the request to the endpoint then reports the error.
 func machinesOf(ctx context.Context, endpoint string) []netip.Addr {
 	u, err := url.Parse(endpoint)
 	if err != nil || u.Hostname() == "localhost" {

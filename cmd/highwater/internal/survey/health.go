@@ -15,7 +15,7 @@ import (
 // The states that health --cluster reports.
 const (
 	Healthy     = "healthy"
-	Full        = "full" // the cluster is full but otherwise healthy, so a node may restart with more memory
+	Full        = "full" // refuses requests for lack of memory, but is otherwise healthy, so a node may be restarted
 	Degraded    = "degraded"
 	Unavailable = "unavailable"
 )
@@ -33,7 +33,7 @@ type Health struct {
 	// Warnings are problems that do not change the state.
 	Warnings []string `json:"warnings,omitempty"`
 
-	// TLSFailed means that the cluster is unavailable to this caller, but may be healthy.
+	// TLSFailed means that TLS errors have kept this caller from reaching the cluster, which may itself be healthy.
 	TLSFailed bool `json:"-"`
 	// Views are the endpoints' responses, if one of them could list the members.
 	Views []View `json:"-"`
@@ -146,7 +146,8 @@ func whyNoTolerance(seen wire.Cluster) []string {
 	return causes
 }
 
-// restartWarnings returns the warnings of the nodes that ask not to be restarted. The API has only their text.
+// restartWarnings returns the nodes' warnings that say not to restart them. It matches the warnings' text, because the
+// API has no field for that.
 func restartWarnings(seen wire.Cluster) (warnings []string) {
 	for _, n := range seen.Nodes {
 		if strings.Contains(n.OwnReason, "do not restart") {

@@ -38,9 +38,12 @@ func splitBrain(views []View) (causes []string) {
 	return causes
 }
 
-// unreachableVoters returns a cause for each voter that is healthy to its peers, but whose API this caller cannot use. A
-// failed endpoint alone is no cause, because its machine may have been removed. If no endpoint has failed, no voter is
-// tried, because a load balancer may be the only way to them.
+// unreachableVoters returns a message for each voter that is healthy according to its peers, but whose API this caller
+// cannot use.
+//
+// A failed endpoint is not reported by itself, because it may belong to a removed node. It only makes this function try
+// the voters' own addresses. If every endpoint works, those addresses are not tried, because a load balancer may be the
+// only way to the voters.
 func unreachableVoters(ctx context.Context, nodes Endpoints, seen wire.Cluster, views []View) []string {
 	failed := slices.DeleteFunc(slices.Clone(views), func(v View) bool { return v.Err == nil || InUnusableFamily(v, views) })
 	if len(failed) == 0 {
@@ -80,8 +83,9 @@ func tryVoter(ctx context.Context, nodes Endpoints, address string, failed []Vie
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	for _, v := range failed {
-		// Return the endpoint's own error if it is about the API key or the certificate. A request to the advertised
-		// address would miss a refused API key, and a certificate that lacks only the name that clients use.
+		// If this voter's endpoint has failed because of the API key or the certificate, return that error. The request
+		// below would miss both: it sends no API key, and uses the advertised address instead of the name that clients
+		// use.
 		if (v.FailedOnCertificate() || IsRefusal(v.Err)) && v.LeadsTo(ctx, address) {
 			return v.Err
 		}
@@ -90,8 +94,9 @@ func tryVoter(ctx context.Context, nodes Endpoints, address string, failed []Vie
 	return probe(ctx, nodes, &url.URL{Scheme: scheme, Host: address, Path: "/readyz"})
 }
 
-// probe requests a URL without an API key, because the user did not choose the address. Package client would find a key in
-// the environment.
+// probe sends a GET request to u, and fails unless the status is 200. It sends no API key, because the address comes
+// from the cluster and not from the user. That is why it avoids package client, which would take a key from the
+// environment.
 func probe(ctx context.Context, nodes Endpoints, u *url.URL) error {
 	config, err := nodes.Config()
 	if err != nil {

@@ -81,7 +81,7 @@ const (
 	RankEmpty      = iota // the node waits to join, or for its first snapshot
 	RankInitial           // the node has no cluster, and lists its --initial-cluster
 	RankLeaderless        // the node may be cut off
-	RankJoining           // the node has not replayed the log up to its own entry
+	RankJoining           // the node has not yet applied the log entry that made it a member
 	RankBehind            // the node is a member, but unhealthy
 	RankCurrent
 )

@@ -14,14 +14,15 @@ type Database interface {
 	// tables lists the application's tables, except temporary ones.
 	tables(ctx context.Context) ([]table, error)
 
-	// log is the name of the table that createLog creates, with logColumns and a row whose number is firstRow.
+	// log returns the name of the table in which the triggers count writes. createLog creates that table with
+	// logColumns, and inserts a row whose column number is firstRow.
 	log() string
 	createLog() []string
 	dropLog() []string
 	// createTriggers numbers a table's triggers from first, in the order of operations.
 	createTriggers(t table, first int) []string
-	// objects is a query for the table of each of the trace's triggers, and the statement that drops that trigger.
-	// If the log exists, a further row has its name and an empty statement.
+	// objects returns a query that finds what a trace has created. For each trigger, it returns the trigger's table and
+	// the statement that drops the trigger. If the log table exists, a further row has its name and an empty statement.
 	objects() string
 
 	exec(ctx context.Context, statements ...string) error

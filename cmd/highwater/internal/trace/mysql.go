@@ -88,8 +88,9 @@ func (m mysql) tables(ctx context.Context) (all []table, err error) {
 	if err != nil {
 		return nil, err
 	}
-	// InnoDB's dictionary encodes table names as file names. On MariaDB, the next query encodes the tables' names the same
-	// way. On MySQL, this query reads the tablespaces' plain names instead.
+	// Read each table's InnoDB ID, by name. The names must match those of the next query, but InnoDB encodes them as
+	// file names. So on MariaDB, the next query encodes its names the same way. On MySQL, this query reads the
+	// tablespaces' plain names instead.
 	err = m.each(ctx, `SELECT /*M! NAME, TABLE_ID FROM information_schema.INNODB_SYS_TABLES */
 		/*!80000 IF(t.SPACE_TYPE = 'Single', s.NAME, t.NAME), t.TABLE_ID
 		FROM information_schema.INNODB_TABLES t JOIN information_schema.INNODB_TABLESPACES_BRIEF s USING (SPACE) */
@@ -109,7 +110,8 @@ func (m mysql) tables(ctx context.Context) (all []table, err error) {
 		AND TABLE_TYPE NOT IN ('VIEW', 'SEQUENCE', 'TEMPORARY') ORDER BY 2`,
 		[]any{&t.schema, &t.name, &engine, &key}, func() {
 			t.bare, t.triggers, t.obstacle = t.name, triggers[t.name], ""
-			t.storage = cmp.Or(storage[key], storage[strings.ToLower(key)]) // see lower_case_table_names
+			// With lower_case_table_names, InnoDB can list the table's name in lower case.
+			t.storage = cmp.Or(storage[key], storage[strings.ToLower(key)])
 			if engine != "InnoDB" {
 				t.obstacle = "its engine is not InnoDB, so a rollback may not undo its writes"
 			} else if t.storage == "" {
@@ -133,12 +135,17 @@ func (mysql) createLog() []string {
 
 func (mysql) dropLog() []string { return []string{"DROP TABLE IF EXISTS fence_trace_log"} }
 
-// mysqlTrigger is the format of a trace's trigger. It asks the guard whether the session's latest claim is still valid. A
-// failed check is slow, so the failure is remembered for the rest of the statement. SELECT … INTO stores it, because a SET
-// can end a claim. The errors 1146 and 1305 mean that the log or the guard was dropped after a trace was killed.
+// mysqlTrigger is the format string of a trace's trigger, which logs whether each row was written with a token. It
+// takes the session's latest claim, which is the guard's note that a token was presented, and asks the guard whether
+// that claim is still valid.
 //
-// A rollback to a savepoint can release the mark's lock, and leave the claim. The guard's check would lock the mark again,
-// which nothing does without a trace. Only MySQL shows whether the lock is still held.
+//   - A failed check is slow, so the failure is remembered for the rest of the statement. SELECT … INTO stores it,
+//     because a SET statement can invalidate a claim.
+//   - The errors 1146 and 1305 are ignored. They mean that the log table or the guard was dropped after a trace was
+//     killed.
+//   - A rollback to a savepoint can release the lock on the mark, but keep the claim. Such a write is not fenced, and
+//     the guard's check would hide that by locking the mark again. So the trigger first tests whether the lock is still
+//     held, which MySQL shows and MariaDB does not.
 const mysqlTrigger = `CREATE TRIGGER %s AFTER %s ON %s FOR EACH ROW
 BEGIN
   DECLARE v_token BOOLEAN DEFAULT FALSE;

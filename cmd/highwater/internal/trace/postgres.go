@@ -70,8 +70,9 @@ func (p postgres) check(ctx context.Context) (name string, err error) {
 const postgresTriggers = `pg_trigger t WHERE t.tgfoid IN (
 	SELECT oid FROM pg_proc WHERE proname = 'count_rows' AND pronamespace = to_regnamespace('fence_trace'))`
 
-// tables lists the application's tables, including partitions, because a statement fires only the triggers of the table
-// that it names. It also reads each trigger's xmin, which changes if the trigger was disabled for a while.
+// tables lists the application's tables. It includes partitions, which need triggers of their own, because a statement
+// fires only the triggers of the table that it names. It also reads each trigger's xmin, whose change reveals that the
+// trigger was disabled for a while.
 func (p postgres) tables(ctx context.Context) (all []table, err error) {
 	var t table
 	var ancestors string
@@ -98,10 +99,13 @@ func (p postgres) tables(ctx context.Context) (all []table, err error) {
 
 func (postgres) log() string { return "fence_trace.log" }
 
-// postgresFunction tests for a claim as fence._check does, in each of the settings that fence._slot chooses from. It
-// cannot call them, because only the guard's owner may. Writers only append, so they never block or abort each other.
+// postgresFunction is the trigger function that logs whether a statement's rows were written with a token. Writers only
+// append to the log table, so they never block or abort each other.
 //
-// A statement without a token counts even if it changed no row, because it would with other data.
+// The guard notes a presented token in one of the settings fence.claims_N. This function searches those settings
+// itself, because only the guard's owner may call fence._check and fence._slot.
+//
+// A statement without a token counts even if it changed no row, because it could change rows with other data.
 const postgresFunction = `
 CREATE FUNCTION fence_trace.count_rows() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$

@@ -11,10 +11,10 @@ import (
 type table struct {
 	name         string   // the name that the result shows
 	schema, bare string   // the schema and the table's own name, without quotes
-	ancestors    []string // the names of the tables through which its rows can be written, the most distant first
+	ancestors    []string // the tables that it is a partition of or inherits from, the topmost first
 	obstacle     string   // why the table cannot be watched, or ""
 	triggers     string   // identifies the trace's triggers on the table; empty if it has none
-	storage      string   // changes with a TRUNCATE that fires no trigger
+	storage      string   // the table's storage IDs, whose change reveals a TRUNCATE that fired no trigger
 }
 
 // root names the table that the application knows: for a chunk of TimescaleDB, that is its hypertable.

@@ -154,7 +154,8 @@ func (t *trace) compareTables(ctx context.Context) error {
 	return err
 }
 
-// finish removes the triggers before it reads the log, because the removal waits for the open transactions.
+// finish removes the triggers, reads the counts from the log table, and drops that table. The triggers go first,
+// because dropping them waits for open transactions, whose writes are then included in the counts.
 func (t *trace) finish(ctx context.Context) {
 	err := removeTriggers(ctx, t)
 	t.result.addCause(t.readLog(ctx))
