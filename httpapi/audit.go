@@ -91,8 +91,9 @@ func (q *request) audit(c Change, err error) {
 	q.auditLines = append(append(q.auditLines, line...), '\n')
 }
 
-// auditRenewal is audit for the renewal of something that owner created. Config.NoAuditRenewals omits only a holder's
-// own successful renewals, which are most of the traffic and change neither holder nor token.
+// auditRenewal adds an audit line for the renewal of a lease or session. owner is the name of the API key that created
+// the lease or session. Config.NoAuditRenewals omits only the owner's successful renewals, which are most of the
+// traffic and change neither holder nor token.
 func (q *request) auditRenewal(c Change, owner string, err error) {
 	if err != nil || !q.api.audit.noRenewals || owner != "" && owner != q.key.Name {
 		q.audit(c, err)

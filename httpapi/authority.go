@@ -34,7 +34,8 @@ type Authority interface {
 	CreateSession(ctx context.Context, r lease.CreateSessionRequest) (lease.Session, error)
 	RenewSession(ctx context.Context, r lease.RenewSessionRequest) (lease.Session, error)
 	EndSession(ctx context.Context, r lease.EndSessionRequest) (replayed bool, _ error)
-	// StartSequence sets the next value of a sequence; created is false if it was frozen.
+	// StartSequence sets the next value of a new or frozen sequence. created is false if the sequence already existed,
+	// and was frozen by a restore or a recovery.
 	StartSequence(ctx context.Context, r lease.StartRequest) (_ lease.Sequence, created bool, _ error)
 	// Next allocates the next values of a sequence, and creates it at its first use.
 	Next(ctx context.Context, r lease.NextRequest) (lease.Range, error)
@@ -68,7 +69,7 @@ type Authority interface {
 	Backup(ctx context.Context, w io.Writer, stale bool) error
 	// Restore merges a backup's token counter, sequences and history into the state. If refused, it changes nothing.
 	Restore(ctx context.Context, file io.Reader, r lease.RestoreRequest) (lease.Restored, error)
-	// Position returns the position after this node's last event.
+	// Position returns the event ID from which a stream would see only the events that this node has yet to apply.
 	Position() (lease.EventID, error)
 	// Events returns up to limit events after a position, filtered by resource prefix and, if any are given, by
 	// types. It also returns the position to resume from, and a channel that is closed when there may be more.

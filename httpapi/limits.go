@@ -69,8 +69,9 @@ func (q *request) startBatch() (err error) {
 	return err
 }
 
-// onlyHolderOperations reports whether a batch has only renewals and releases, before there is memory to decode it.
-// It can be wrong if the letters of an op field are escaped, which affects only the order of admission.
+// onlyHolderOperations reports whether a batch has only renewals and releases. It scans the raw JSON, because it runs
+// before memory for decoding has been reserved. JSON escapes in an op field can make it wrong, which affects only the
+// batch's priority while it waits for memory.
 func onlyHolderOperations(body []byte) bool {
 	const space = " \t\r\n"
 	for seen := false; ; {

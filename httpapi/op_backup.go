@@ -35,7 +35,8 @@ var backup = operation[bool, none]{
 			return none{}, nil
 		}
 		err := q.api.authority.Backup(q.Context(), to, stale)
-		if q.api.audit != nil { // audited here, because the abort below skips the audit step
+		// Write the audit line here instead of in an audit function, which would not run after the panic below.
+		if q.api.audit != nil {
 			q.audit(Change{Action: "backup"}, err)
 		}
 		// Abort the connection, so that the client does not mistake a partial backup for a complete response.

@@ -147,7 +147,8 @@ func (a *api) countOperations(ctx context.Context, all []lease.Operation, result
 		a.metrics.operations.WithLabelValues(l.op, l.result).Add(float64(n))
 	}
 
-	// Count one failure fewer, because traffic.record counts the failed request itself, which stands for one operation.
+	// If the whole batch has failed, traffic.record counts the request as one failure. Subtract that failure here, so
+	// that it is not counted twice.
 	if err != nil && failed > 0 {
 		failed--
 	}

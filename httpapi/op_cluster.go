@@ -22,7 +22,9 @@ var clusterRoutes = []route{
 var getCluster = operation[none, wire.Cluster]{
 	call: func(q *request, _ none) (wire.Cluster, error) {
 		if node, ok := q.api.authority.(inspectable); ok {
-			_, age, _ := node.Inspect() // Inspect returns an age even if the state is too old to inspect
+			// Only the age of the node's state is needed. Ignore the error, because the age is valid even if Inspect
+			// refuses the state as too old.
+			_, age, _ := node.Inspect()
 			setAge(q.w, true, age)
 		}
 		view := q.api.cluster()

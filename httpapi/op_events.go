@@ -215,8 +215,8 @@ func (a *api) firstEvents(ctx context.Context, q *eventsQuery) (
 			if err := a.checkReady(); err != nil {
 				return nil, next, nil, err // this node is not ready, and the event ID may be valid on other nodes
 			}
-			// This node is ready and still lacks the event ID, so report events-gone. The zero ID gives that error,
-			// because it belongs to no generation.
+			// This node is ready and still has not reached the event ID, so report events-gone. Asking for the zero ID
+			// produces that error, because the zero ID is never part of the cluster's history.
 			return a.authority.Events(lease.EventID{}, q.prefix, q.types, eventBatch)
 		case <-ctx.Done():
 			return nil, next, nil, ctx.Err()

@@ -118,8 +118,8 @@ var getHistory = operation[string, any]{
 	}),
 }
 
-// listSlots lists a pool's slots, and leaves out the slots that the API key may not read. The console asks about every
-// name, and most are not pools.
+// listSlots lists a pool's slots. It omits the slots that the API key may not read, instead of refusing the request.
+// The console sends this request for every resource, because it cannot know which names are pools.
 var listSlots = operation[string, any]{
 	parse: parseName("resource"),
 	call: callInspect(func(q *request, pool string, state inspect.State) any {
@@ -135,8 +135,8 @@ var listSlots = operation[string, any]{
 	}),
 }
 
-// minHoldOf returns the time left of a grant's minimum hold. It reads this node's state, because the leader's response
-// to a forwarded read has no place for that time.
+// minHoldOf returns the time left of a grant's minimum hold. It reads this node's local state, because the format in
+// which the leader responds to a forwarded read has no field for that time.
 func (q *request) minHoldOf(token lease.Token) time.Duration {
 	if node, ok := q.api.authority.(inspectable); ok {
 		if state, _, err := node.Inspect(); err == nil {

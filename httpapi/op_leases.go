@@ -25,7 +25,8 @@ var leaseRoutes = []route{
 	newRoute("GET /v1/tokens/{token}", mayAny[lease.Token](auth.Read), getToken),
 }
 
-// maxWait exceeds the longest time for which a node keeps one attempt waiting.
+// maxWait caps the part of a response's write deadline that allows for an acquire's wait. It is longer than a node ever
+// keeps one HTTP request waiting.
 const maxWait = 2 * time.Hour
 
 var acquire = operation[lease.AcquireRequest, lease.Lease]{
@@ -59,7 +60,8 @@ var acquireSeveral = operation[lease.AcquireRequest, lease.Lease]{
 	call: func(q *request, r lease.AcquireRequest) (lease.Lease, error) {
 		granted, err := callAcquire(q, r)
 		if held, ok := errors.AsType[*lease.Error](err); ok && held.Code == lease.CodeLeaseHeld && len(r.With) == 0 {
-			// Add blocked_by to a copy of the error, so that a list of one resource gets it too.
+			// This route always reports blocked_by, but the authority omits it if only one resource was requested. Add
+			// it to a copy of the error.
 			e := *held
 			e.BlockedBy = []lease.Blocker{
 				{Resource: r.Resource, Holder: e.Holder, CurrentToken: e.CurrentToken, Remaining: e.Remaining},
@@ -75,7 +77,8 @@ var acquireSeveral = operation[lease.AcquireRequest, lease.Lease]{
 func toAcquire(q *request, path string, body wire.Acquire, resources ...string) (lease.AcquireRequest, error) {
 	r, err := body.ToAcquire(resources...)
 	if _, onSocket := q.w.(*socket); onSocket && err == nil && r.Wait > 0 {
-		// A wait must use HTTP, where it occupies no goroutines beyond net/http's.
+		// Refuse to wait on a WebSocket. It would keep more goroutines busy for the whole wait than an HTTP request
+		// does.
 		err = lease.BadRequest("wait_ms", "must not be given on a socket")
 	}
 	if err == nil {
@@ -177,7 +180,8 @@ var release = operation[lease.ReleaseRequest, wire.Released]{
 	},
 }
 
-// revoke shares its route, and so its query parameters, with release.
+// revoke is DELETE /v1/leases/{name} with force=true. It lists no query parameters, because it shares its route with
+// release, which lists them for both.
 var revoke = operation[lease.RevokeRequest, wire.Revoked]{
 	parse: func(q *request) (r lease.RevokeRequest, err error) {
 		r = lease.RevokeRequest{Resource: q.pathParameter(), Reason: q.query.Get("reason"), Caller: q.key.Caller()}
@@ -234,7 +238,9 @@ var getQueue = operation[string, wire.Queue]{
 	call: func(q *request, name string) (wire.Queue, error) {
 		waiters, age, err := q.api.authority.GetQueue(q.Context(), name, q.stale)
 		setAge(q.w, q.stale, age)
-		if !q.key.May(auth.Read, name) { // the API key may read the pool, but not a resource with the same name
+		// The API key may read only the slots of the pool with this name. Hide the waiters for a plain resource with
+		// the same name.
+		if !q.key.May(auth.Read, name) {
 			waiters = slices.DeleteFunc(waiters, func(w lease.Waiter) bool { return w.Limit == 0 })
 		}
 		for i, w := range waiters {

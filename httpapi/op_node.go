@@ -43,8 +43,8 @@ type PauseRecorder interface {
 	// NoteRefusedStart is called for each start of a sequence that [PauseChecker] has refused.
 	NoteRefusedStart(name string)
 	GetPause() lease.Pause
-	// CheckResume is called first when the node is to be resumed. If it fails, the node stays paused. The exception is
-	// a request that accepts an incomplete list of refused starts (see [lease.Pause]), if GetPause lists none.
+	// CheckResume returns why the node must stay paused, or nil. It is called before Resume. A request with
+	// accept_overflow overrides the error, unless GetPause lists a refused start of a sequence; see [lease.Pause].
 	CheckResume() error
 }
 
@@ -53,7 +53,8 @@ var getPause = operation[none, wire.Pause]{
 		pause, err := callMethod(func(a PauseRecorder, _ context.Context, _ none) (lease.Pause, error) {
 			return a.GetPause(), nil
 		})(q, none{})
-		// Without API keys, no start of a sequence is refused, so the caller need not wait for applications' retries.
+		// Listening tells the caller how long to wait for applications to retry refused starts of sequences. Without
+		// API keys no start is refused, so there is nothing to wait for.
 		if q.api.keys == nil {
 			pause.Listening = 0
 		}

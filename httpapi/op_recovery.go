@@ -16,7 +16,8 @@ type Recoverer interface {
 	FinishRecovery(context.Context, lease.FloorRequest) (lease.Floor, error)
 }
 
-// StartsRecoverer is a [Recoverer] that also takes the lowest starts of sequences.
+// StartsRecoverer is a [Recoverer] that can also set, in the same step, the lowest value at which each sequence may be
+// started.
 type StartsRecoverer interface {
 	Recoverer
 	FinishRecoveryWithStarts(context.Context, lease.FinishRequest) (lease.Floor, error)

@@ -8,8 +8,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// The admin permission also allows the sequence routes that a recovery needs. That gives an administrator nothing new,
-// because a backup and a restore already show and change as much.
+// sequenceRoutes lets the admin permission read and start sequences, because a recovery needs that. This gives an
+// administrator no new power, because a backup shows every sequence, and a restore changes them.
 var sequenceRoutes = []route{
 	newRoute("POST /v1/sequences/{name}", mayAllocate, allocate),
 	newRoute("PUT /v1/sequences/{name}", orAdminister[lease.StartRequest](mayAllocate), startSequence),
@@ -37,8 +37,9 @@ var allocate = operation[lease.NextRequest, lease.Range]{
 	respond: func(_ lease.NextRequest, res lease.Range) (int, any) { return http.StatusOK, wire.FromRange(res) },
 }
 
-// PauseChecker is implemented by an [Authority] that can be paused. During a pause, starting a sequence requires the
-// admin permission: an application that retries its own start would undo the freeze that keeps values from repeating.
+// PauseChecker is implemented by an [Authority] that can be paused for a recovery. During a pause, starting a sequence
+// requires the admin permission. A recovery freezes sequences so that they repeat no values, and an application that
+// starts a sequence itself would unfreeze it.
 type PauseChecker interface {
 	// CheckPause returns the refusal while this node or its cluster is paused, and otherwise nil.
 	CheckPause() error

@@ -30,7 +30,7 @@ func orAdminister[Req any](may permission[Req]) permission[Req] {
 
 func (q *request) administers() bool { return q.key.May(auth.Admin, "*") }
 
-// The next four permissions apply to the name in the path.
+// mayRead, mayHold, mayAllocate and mayOperate check a permission for the name in the request's path.
 
 func mayRead[Req any](q *request, _ Req) error { return q.require(auth.Read, q.pathParameter()) }
 func mayHold[Req any](q *request, _ Req) error { return q.requireHolder(q.pathParameter()) }

@@ -15,8 +15,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// closeLinger is how long a socket waits for its client to close too. Closing with unread data would reset the
-// connection, and the client might not learn that its last request was not executed.
+// closeLinger is how long the node waits for the client to close a WebSocket, after sending its own close code. Closing
+// with unread data would reset the TCP connection. The client could then miss the close code, which says that its last
+// request was not executed.
 const closeLinger = 500 * time.Millisecond
 
 // socket serves one WebSocket. It only replaces net/http: each message passes through ServeHTTP, so it is
@@ -94,8 +95,8 @@ func (s *socket) executeAll() {
 		case <-retired:
 		}
 	}
-	// The close code promises that requests without a response were not executed. It is never sent after a response was
-	// lost, because sending fails once any write has failed.
+	// SocketUnread promises the client that no request without a response was executed. That stays true if a response
+	// could not be written, because after any failed write, sending the close code fails too.
 	_ = s.sendClose(wire.SocketUnread)
 	defer time.AfterFunc(closeLinger, func() { s.conn.Close() }).Stop()
 	for message := range messages {

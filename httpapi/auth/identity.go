@@ -15,7 +15,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// DefaultAudience is the audience of a line that has an issuer and names no audience.
+// DefaultAudience is the audience that an identity token must have if its line in the auth file names no audience.
 const DefaultAudience = "highwater"
 
 // maxClaim limits an issuer, a subject and an audience in the auth file, in bytes.
@@ -73,7 +73,9 @@ func (l Line) CheckIdentity(prefix string) error {
 	)
 }
 
-// checkClaim rejects a value that would silently match nothing. literal is the part of the value that is compared.
+// checkClaim validates an issuer, subject or audience in the auth file. It rejects a value that would never match a
+// token, such as a value with surrounding spaces or a misplaced "*". literal is value without any permitted wildcard,
+// and wildcardRule is the error's text for a "*" in literal.
 func checkClaim(field, literal, value, wildcardRule string) error {
 	switch {
 	case len(value) > maxClaim:
@@ -129,7 +131,9 @@ func indexIdentities(keys table) map[string]*subjects {
 
 // match returns the key of the most specific line that accepts the claims. s may be nil.
 func (s *subjects) match(c Claims) (*Key, error) {
-	var expected string // the audience of a line that matches only the subject
+	// expected is the audience of the first line that matches the token's subject but not its audience, for the error
+	// message.
+	var expected string
 	pick := func(lines []identity) *Key {
 		for _, line := range lines {
 			if slices.Contains(c.Audience, line.audience) {

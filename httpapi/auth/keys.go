@@ -53,7 +53,8 @@ func New(name string, rights []string) (key string, line Line, err error) {
 	return key, line, err
 }
 
-// credential is what a line accepts: the API key with a hash, or the tokens with some claims.
+// credential identifies what a line of the auth file accepts: an API key, by its hash, or identity tokens, by their
+// issuer, subject and audience.
 type credential struct {
 	sum                       [sha256.Size]byte
 	issuer, subject, audience string

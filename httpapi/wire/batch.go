@@ -70,8 +70,8 @@ func (o Operation) Append(b []byte) []byte {
 // Results is the response to POST /v1/batch. Each result is the body of the equivalent single request, plus its status.
 type Results []lease.OperationResult
 
-// Append writes the results to b; ops are the requests, in the same order. If any result is replayed, the response as a
-// whole is marked as replayed too.
+// Append writes the results to b. ops are the batch's operations, in the same order. If any result is that of an
+// earlier request with the same idempotency key, the whole response gets "replayed":true too.
 func (rs Results) Append(b []byte, ops []lease.Operation) []byte {
 	b = append(b, `{"results":[`...)
 	for i, r := range rs {

@@ -44,9 +44,9 @@ type Link struct {
 	To   string `json:"to"`
 }
 
-// Tolerance returns how many more voters can fail before grants stop. It counts the largest group of healthy voters
-// that all reach one another, because only those are sure to elect a leader. A paused voter does not count, because
-// grants need a majority without it. It is 0 without a leader.
+// Tolerance returns how many more voters can fail before grants stop, or 0 without a leader. It counts the largest
+// group of healthy voters that all reach one another, because only such a group is sure to elect a leader. Paused
+// voters do not count, because grants need a majority of unpaused voters.
 func (c Cluster) Tolerance() int {
 	if c.Leader == "" {
 		return 0
@@ -87,7 +87,8 @@ type Node struct {
 	Healthy     bool   `json:"healthy"`
 	// Reason says why the node is not healthy, or is a warning.
 	Reason string `json:"reason,omitzero"`
-	// OwnReason is the part of Reason about this node. ClusterWarning is the rest, which every healthy node repeats.
+	// OwnReason and ClusterWarning are the two parts of Reason. OwnReason is about this node. ClusterWarning is about
+	// the whole cluster, so every healthy node reports it.
 	OwnReason      string `json:"own_reason,omitzero"`
 	ClusterWarning string `json:"cluster_warning,omitzero"`
 	// Cause classifies why the node is unreachable: refused, timeout, dns, closed, certificate-expired,
@@ -112,8 +113,8 @@ type Node struct {
 	LeaderPriority int `json:"leader_priority,omitzero"`
 	// HandoverWithheld says why the leader does not transfer leadership to the node, although priorities call for that.
 	HandoverWithheld string `json:"handover_withheld,omitzero"`
-	// HandoverWithheldUntil is when the leader stops delaying that transfer, in RFC 3339 format. It is absent if the
-	// delay lasts as long as its cause.
+	// HandoverWithheldUntil is when the leader stops delaying the transfer of leadership to this node, in RFC 3339
+	// format. It is absent if the delay has no fixed end, and lasts as long as the cause in HandoverWithheld.
 	HandoverWithheldUntil string `json:"handover_withheld_until,omitzero"`
 }
 

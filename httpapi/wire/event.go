@@ -9,7 +9,7 @@ import (
 // Event is the data of one server-sent event. Its type and ID travel in the SSE fields "event" and "id".
 type Event struct {
 	Resource     string      `json:"resource"`
-	Token        lease.Token `json:"token,omitzero"` // absent for queued and left
+	Token        lease.Token `json:"token,omitzero"` // absent in the events "queued" and "left", which are about waiters
 	Holder       string      `json:"holder"`
 	At           Time        `json:"at"`
 	Reason       string      `json:"reason,omitzero"`

@@ -19,8 +19,8 @@ type field[T any] struct {
 // fields describes all fields of a request body.
 type fields[T any] []field[T]
 
-// nullable has the optional fields of all bodies. Any body accepts null for them, so that a client can use one type
-// for several requests.
+// nullable has the names of the optional fields of all request bodies. Every body accepts null for these names, even if
+// it has no such field, so that a client can use one type for several kinds of request.
 var nullable = map[string]bool{}
 
 // body returns the table of a request body.

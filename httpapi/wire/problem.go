@@ -150,8 +150,8 @@ func FromError(e *lease.Error) Problem {
 	return p
 }
 
-// applied returns what the caller may conclude from a 5xx response. The outcome is unknown unless e or its code rules
-// out that the request was applied.
+// applied returns what a 5xx response says about whether the request took effect. The result is lease.AppliedNo if
+// e.Code or e.Applied rules that out, and otherwise lease.AppliedUnknown.
 func applied(e *lease.Error) lease.Applied {
 	switch {
 	case e.Code == lease.CodeOutcomeUnknown:

@@ -36,7 +36,7 @@ func (r *reader) operations(name string) (all []lease.Operation, err error) {
 			return lease.BadRequest(name, "must be 1 to %d operations", lease.MaxOperations)
 		}
 		o, err := r.operation()
-		// Prefix the field with the operation's position, unless a syntax error has named the whole list.
+		// Make the error name the field as operations[i].FIELD, unless it is a syntax error that names the whole list.
 		if bad, ok := err.(*lease.Error); ok && bad.Field != name {
 			at := *bad
 			at.Field = strings.TrimSuffix("operations["+strconv.Itoa(i)+"]."+bad.Field, ".")
@@ -56,7 +56,8 @@ type element struct {
 	count                  int
 }
 
-// elementFields requires only op. Each kind checks the fields that it needs.
+// elementFields describes the fields of every kind of operation in a batch. Only op is marked as required, because the
+// other required fields depend on op, and are checked after parsing.
 var elementFields = func() fields[element] {
 	table := fields[element]{
 		required(text("op", func(e *element) *string { return &e.op })),

@@ -33,8 +33,8 @@ func (r *reader) free() {
 	readers.Put(r)
 }
 
-// scratch returns a zero T that is pooled with r. A local variable would be allocated, because fields write to it
-// through function values.
+// scratch returns a zeroed T to parse a body into, which is reused along with r. A local variable would escape to the
+// heap on every request, because the field parsers write to it through function values.
 func scratch[T any](r *reader) *T {
 	for _, target := range r.targets {
 		if t, ok := target.(*T); ok {

@@ -12,14 +12,14 @@ import (
 // Each message is a request or a response of the HTTP API: a fixed number of lines, and then the body. This framing is
 // private to Highwater's clients. A change to it needs a new SocketProtocol.
 const (
-	// SocketPath is where a client opens a socket. It asks with HEAD first, because a proxy may close a connection on
-	// which it refuses an upgrade. A node that would accept the socket, and knows SocketToHTTP, responds with
-	// SocketProtocol.
+	// SocketPath is where a client opens a WebSocket. The client sends HEAD first, because a proxy that refuses an
+	// upgrade may also close the connection. A node responds to HEAD with SocketProtocol if it would accept the
+	// WebSocket, and supports the close code SocketToHTTP.
 	SocketPath = "/v1/socket"
 	// SocketProtocol is the WebSocket's subprotocol.
 	SocketProtocol = "highwater.1"
-	// SocketEnds is the handshake's header that has the connection's two addresses as the client sees them: its own,
-	// a space and the node's.
+	// SocketEnds is the handshake header with which a node detects a proxy. It has the client's address and the node's
+	// address, both as the client sees them, separated by a space.
 	SocketEnds = "Highwater-Connection"
 	// MaxSocketRequest is the size limit of a request's message, in bytes.
 	MaxSocketRequest = 16 << 10

@@ -11,8 +11,8 @@ async function send(path, options) {
   return response.json().catch(noResponse);
 }
 
-// endedError returns an error which says that the lease, record or hold that a dialog offers to end has already ended,
-// and who holds the resource according to the leader.
+// endedError returns the error for a revocation whose target has already ended. what is the kind of target, such as
+// 'lease'. The message also says who holds the resource now, according to the leader.
 async function endedError(what, resource, token) {
   const now = await send(item('leases', resource, {}), {}).then(
     (lease) => `, and ${printable(lease.holder)} now holds ${printable(resource)} with token ${lease.token}`,
@@ -68,7 +68,8 @@ export async function revoke(resource, token) {
   else offerEndOfHold(resource, fields, warning);
 }
 
-// confirmRemoval asks whether to remove a record, which no running process holds.
+// confirmRemoval asks whether to revoke a record, which is a lease that stores a fact, such as a job's success. No
+// running process holds a record, so the dialog describes the fact instead of a holder.
 function confirmRemoval(record, lease, warning) {
   const { run, label, removal } = record, job = printable(record.job);
   const what = run ? `the record of the run ${run} of ${job}` : `${label} on ${job}`;
@@ -98,8 +99,8 @@ function confirmRevocation(resource, { min_hold_remaining_ms: hold, ...fields },
       + (delay ? delayNote(delay) : ''),
     affected, warning, verb: 'Revoke', subject: `Revoking ${grant}`, field: 'reason',
     async act(reason, isOpen) {
-      // Ask the leader first, because the revocation would also succeed if only the minimum hold remained, as it does
-      // after a job has finished.
+      // Ask the leader whether the lease is still current. If its job has finished meanwhile, the revocation would
+      // still succeed, and would end the minimum hold without the user having seen that only the hold is left.
       if (hold) {
         const now = await askLeader(token).catch((error) => { throw Object.assign(error, { unsent: true }); });
         // Any end of a lease other than a release starts the lock delay. Use the whole delay as an upper bound for what

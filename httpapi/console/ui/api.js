@@ -16,8 +16,8 @@ function isStale({ headers }) {
 }
 
 // request returns a successful response, or throws an error with the status and the problem document. If a node sent
-// the document, the error also has the problem's code. An error is stale if it describes a stale state, as
-// "unknown token" can.
+// the document, the error also has the problem's code. The error's field stale is true if the node's state may be out
+// of date, so that an error such as "unknown token" may be wrong.
 export async function request(path, options) {
   const headers = { ...options.headers, 'Highwater-Console': '1' }; // keeps the request out of the charts
   if (key) headers.Authorization = `Bearer ${key}`;

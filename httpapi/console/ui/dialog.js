@@ -47,7 +47,8 @@ export function confirmAction({ question, consequence, affected = [], warning = 
   for (const id of ['reason', 'target']) $(id).parentNode.hidden = id !== field;
   showWaiting(false);
   $('cancel').onclick = () => $('dialog').close();
-  $('confirm').onclick = ({ detail }) => detail < 2; // a double click must not confirm the dialog that follows
+  // Ignore the second click of a double click, which could confirm a dialog that the first click has opened.
+  $('confirm').onclick = ({ detail }) => detail < 2;
   // uncertain stays true once an attempt may have been applied, because a refused retry says nothing about that
   // attempt.
   let uncertain = false;

@@ -8,8 +8,8 @@ import { resourceLink, tokenLink } from './view.js';
 const entriesBack = 5000; // how many log entries before the present the list starts
 const maxRows = 200;
 
-// happening returns the text for an event. An event has no metadata, so of the leases that store a fact, only the
-// record of a named run is recognized.
+// happening returns the text for an event. It says so if the lease records a job's finished run, which its name shows.
+// Other leases that store a fact cannot be recognized here, because an event has no metadata.
 const happening = ({ event, resource, reason }) =>
   outcome(event) + (recordOf({ resource }) ? ' (record of a finished run)' : '') + (reason ? `: ${reason}` : '');
 
@@ -49,8 +49,8 @@ export const follow = (prefix) => {
         narrowed = only;
         return 0;
       }
-      // Start again at the oldest retained event. If that event is gone too, start at the present: events then arrive
-      // fast enough to fill the list.
+      // The node no longer has the requested events, so start again at its oldest retained event. If that fails too,
+      // start at the present: events are then arriving so fast that they will soon fill the list.
       last = tooOld ? '' : error.problem.oldest ?? '';
       [recent, tooOld] = [[], true];
       return 0;

@@ -26,7 +26,8 @@ export async function hintAtAccess(tab, signal) {
   }
   if (!readable.length) return setParts($('access'), 'Your API key may read no names. Use one with a read permission.');
   const offer = (name) => {
-    const isListed = name.endsWith('/') || tab === 'sequences'; // a single sequence has no page of its own
+    // Link a prefix to its list, and a resource to its page. A sequence has no page, so link it to the list too.
+    const isListed = name.endsWith('/') || tab === 'sequences';
     return anchor(isListed ? [name, at({ tab, prefix: name })] : resourceLink(name));
   };
   setParts($('access'), 'Your API key may read only: ', ...readable.flatMap((name) => [', ', offer(name)]).slice(1));

@@ -10,9 +10,9 @@ const namedRun = {
   removal: 'Without its record, the next host that starts this run repeats the job. No process is started or stopped.',
 };
 
-// recordOf describes a record, and returns nothing for any other lease. The record of a named run is recognized by its
-// name, and its description has the field run. Any other record has a label, because its writer has described it in the
-// metadata.
+// recordOf describes a record, which is a lease that stores a fact instead of protecting work. It returns nothing for
+// any other lease. The record of a job's successful run is recognized by its name, and the result has the field run.
+// Any other record describes itself in metadata.record, and the result has the field label.
 export function recordOf({ resource, metadata }) {
   if (!metadata) {
     const named = runName.exec(resource)?.groups;
@@ -20,7 +20,8 @@ export function recordOf({ resource, metadata }) {
   }
   const { job, label, purpose, removal } = metadata.record ?? {};
   const isWhole = [job, label, purpose, removal].every((text) => typeof text === 'string' && text);
-  // If the description is incomplete or does not fit the name, the field metadata.record is an application's own data.
+  // Treat the lease as ordinary unless metadata.record is complete and matches the resource's name. An application may
+  // use that field for its own data.
   if (!isWhole || !resource.startsWith(`${job}/.`)) return undefined;
   return { job, label: printable(label), purpose: printable(purpose), removal: printable(removal) };
 }
@@ -35,7 +36,8 @@ export function remark(lease) {
 
 const origin = ({ holder, granted_at }) => `${printable(holder)} at ${fullTime(granted_at)}`;
 
-// statement returns the parts of the sentence that a record stands for.
+// statement returns a sentence, as text and links, that says which fact a lease records, such as the success of a job's
+// run.
 export function statement({ job, run, label }, lease) {
   const link = anchor(resourceLink(job));
   if (run) return [`The run ${run} of `, link, ` succeeded on ${origin(lease)}.`];
@@ -45,8 +47,8 @@ export function statement({ job, run, label }, lease) {
 export const lifetime = ({ purpose }, { remaining_ms, restored }) => `It is forgotten in ${duration(remaining_ms)}`
   + `${restored ? ', and cannot be prolonged, because it is from before a restore' : ''}. ${purpose}`;
 
-// absence returns the parts of the sentences about a named run without a record. last is the record's latest grant, if
-// any.
+// absence returns a message, as text and links, for a job's run whose success is not recorded. last is the latest grant
+// of the lease that would record it, if there was any.
 export function absence({ job, run }, last) {
   const cause = last?.state === 'restored'
     ? `, because a restore ended the record that was left by ${origin(last)}. The next host that starts this run repeats the job.`

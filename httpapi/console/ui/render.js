@@ -32,7 +32,8 @@ export const ending = ({ state, restored, revoked_by, note }) =>
 // and the result is then undefined.
 export function heldFor({ state, granted_at, ended_at }, now) {
   const end = state === 'current' ? now : ended_at;
-  return end && Math.max(0, Date.parse(end) - Date.parse(granted_at)); // the nodes' clocks can differ
+  // Never return a negative length. The two times can come from different nodes, whose clocks can differ.
+  return end && Math.max(0, Date.parse(end) - Date.parse(granted_at));
 }
 
 // vacancy returns the text that says why a resource has no lease.
@@ -59,8 +60,8 @@ export const element = (tag, text = '', properties = {}) =>
 
 export const anchor = ([text, href]) => element('a', text, { href });
 
-// invisible matches the characters that cannot be seen, or that copying can change. spell writes them as printf
-// escapes, because a shell must get the characters themselves, and not what printable shows for them.
+// invisible matches the characters that cannot be seen, or that copying and pasting can change. The function spell
+// writes them as printf escapes, so that a copied shell command gets the exact characters.
 const invisible = /[[\p{Cf}\p{Z}]--[ ]]+/gv;
 const spell = (text) => `'"$(printf '${utf8(text).map((byte) => `\\${byte.toString(8)}`).join('')}')"'`;
 
@@ -92,7 +93,8 @@ export function fill(table, items, id, cells) {
       const [text, url] = [cell].flat();
       let target = row.cells[j] ?? row.appendChild(element(j ? 'td' : 'th'));
       if (table.tHead) target.dataset.label = table.tHead.rows[0].cells[j].textContent; // for narrow screens
-      target.classList.toggle('long', /\S{20}/.test(text)); // only long words are broken to make a table fit
+      // Mark a cell with a word of 20 characters or more. Only such cells have words broken to make the table fit.
+      target.classList.toggle('long', /\S{20}/.test(text));
       if (url) {
         if (!target.querySelector('a')) target.replaceChildren(element('a'));
         target = Object.assign(target.firstChild, { href: url });

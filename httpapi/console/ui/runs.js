@@ -1,4 +1,5 @@
-// The recorded runs of a job. Only its records reveal a job, so the page of every resource looks for them.
+// The successful runs of a job, each of which is recorded as a lease under JOB/.done/. Nothing else shows that a
+// resource is a job, so the page of every resource looks for such leases.
 import { local, read, url } from './api.js';
 import { recordOf } from './records.js';
 import { anchor, count, duration, fill, fullTime, maxRows, plural, second, setParts, setText, utf8 } from './render.js';
@@ -7,7 +8,8 @@ import { holderLink, resourceLink, to } from './view.js';
 const maxName = 512; // bytes
 const latestRuns = 5;
 
-// readRuns returns a loader for a job's runs, newest first. It also counts the job's other records.
+// readRuns returns a loader for a job's successful runs, newest first. The loader also counts the leases that store
+// other facts about the job.
 export function readRuns(job) {
   const prefix = `${job}/.done/`;
   // A forbidden request is not repeated, because each refusal adds a line to the audit log.
@@ -53,8 +55,8 @@ export const showRuns = (job, all) => ({ runs, others, prefix, forbidden }, sect
   }
 };
 
-// creditRuns gives each grant the name of the run that succeeded under it, if any. A run belongs to its host's last
-// grant before the run's record. Both lists are newest first.
+// creditRuns sets the field run of each grant under which a run succeeded. It credits a run to the latest grant that
+// has the same holder, and a lower token than the lease that records the run. Both lists are newest first.
 export function creditRuns(grants, runs) {
   for (const { run, token, holder } of runs) {
     const grant = grants.find((g) => g.token < token && g.holder === holder);

@@ -74,7 +74,8 @@ export async function readableParts(error, { prefix, names }, section, signal) {
 // before the next update.
 export const poll = (show, load = read) => async (section, path, signal) => {
   const { body, stale, pause } = await load(path, signal, section);
-  signal.throwIfAborted(); // check here, because load may have turned the abort's error into a result
+  // Show nothing after an abort. load may have caught the abort's error, and returned a result anyway.
+  signal.throwIfAborted();
   section.dataset.seen = utc();
   show(body, section);
   report(section, stale ? staleWarning : '', stale);
