@@ -38,7 +38,9 @@ func (l *Lock) acquire(ctx context.Context, record resourcelock.LeaderElectionRe
 			sealing, cancel := context.WithTimeout(sealing, ttl)
 			defer cancel()
 			err := l.takeOver(sealing, record, method)
-			method = resourcelock.Interface.Update // the MigrateFrom lock exists if Hold calls the seal again
+			// The first attempt may have created the MigrateFrom lock, so update that lock if Hold calls this function
+			// again.
+			method = resourcelock.Interface.Update
 			return err
 		}),
 	})
@@ -54,8 +56,9 @@ func (l *Lock) acquire(ctx context.Context, record resourcelock.LeaderElectionRe
 	return nil
 }
 
-// monitor runs while a standby waits, and returns when it should leave the queue because it could not work. An outage
-// of Highwater is only logged: the wait outlasts it, and keeps its position.
+// monitor runs while a standby waits for the lease. It returns an error if the replica cannot reach Kubernetes, so that
+// a replica that could not work leaves the queue. It only logs an outage of Highwater, because the wait survives that
+// and keeps its position in the queue.
 func (l *Lock) monitor(ctx context.Context, ttl time.Duration) error {
 	for sleep(ctx, checkInterval) {
 		if err := l.ping(ctx, ttl); err != nil {
@@ -83,7 +86,8 @@ func sleep(ctx context.Context, d time.Duration) bool {
 // takeOver acquires the MigrateFrom lock, if there is one, and seals the guards. It runs between the grant of the lease
 // and the start of the leader's work.
 func (l *Lock) takeOver(ctx context.Context, record resourcelock.LeaderElectionRecord, method lockMethod) error {
-	// Take the MigrateFrom lock first: a seal would fence a rightful leader of the controller's previous version.
+	// Take the MigrateFrom lock before sealing. A replica of the controller's previous version may still hold that
+	// lock, and a seal would make the guards reject its writes.
 	if err := l.writePrevious(ctx, record, method); err != nil {
 		return err
 	}
@@ -91,7 +95,8 @@ func (l *Lock) takeOver(ctx context.Context, record resourcelock.LeaderElectionR
 		free := resourcelock.LeaderElectionRecord{LeaseDurationSeconds: 1, LeaderTransitions: record.LeaderTransitions}
 		return errors.Join(err, l.writePrevious(ctx, free, resourcelock.Interface.Update))
 	}
-	// Renew the MigrateFrom lock, because the elector counts its duration from the end of this call.
+	// Renew the MigrateFrom lock, because sealing has taken time, and the elector assumes that the lock lasts for a
+	// full LeaseDuration after this call returns.
 	return l.writePrevious(ctx, record, resourcelock.Interface.Update)
 }
 
@@ -108,8 +113,8 @@ func (l *Lock) seal(ctx context.Context) error {
 	if len(guards) == 0 || l.config.Unguarded {
 		return sealOther()
 	}
-	// Raise the guard's shared mark last, after all else that can fail. Raising it rejects the writes of a previous
-	// version of the controller, which has no token.
+	// Raise the guard's shared mark, which applies to all objects, only after everything else that can fail. From then
+	// on, the guard rejects the writes of the controller's previous version, which has no token.
 	token, _ := l.tokenOf(ctx)
 	c, err := guards[0].verify(ctx, token)
 	if err != nil {

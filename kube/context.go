@@ -25,7 +25,9 @@ func (l *Lock) Context(ctx context.Context) (context.Context, context.CancelFunc
 		unlink()
 		cancel(nil)
 		if cause := context.Cause(work); errors.Is(cause, fence.ErrFenced) {
-			_ = fence.Check(term.ctx, cause) // ends the term if the rejected token is the term's
+			// If the rejected token is that of this leadership, fence.Check cancels term.ctx, which ends the
+			// leadership.
+			_ = fence.Check(term.ctx, cause)
 		}
 	}
 	context.AfterFunc(work, finish)

@@ -29,7 +29,7 @@ type guard struct {
 	name   string
 	config *rest.Config
 	client func() (*http.Client, error)
-	sealed atomic.Pointer[claim] // the latest token that the shared mark is known to enforce
+	sealed atomic.Pointer[claim] // the latest token, with its user, to which this guard's mark for all objects was raised
 }
 
 func newGuard(name string, config *rest.Config) *guard {
@@ -61,8 +61,8 @@ func (g *guard) ping(ctx context.Context) error {
 	return err
 }
 
-// sealShared verifies the guard and raises its shared mark, which applies to all objects, to token. It does nothing if
-// it has already done so for this token. It returns the claim for the leader's writes.
+// sealShared verifies the guard, and raises its shared mark, which applies to all objects, to token. It does nothing if
+// it has already done so for this token. It returns the user and token that the leader's writes must present.
 func (g *guard) sealShared(ctx context.Context, token fence.Token) (claim, error) {
 	if c := g.sealed.Load(); c != nil && c.token == token {
 		return *c, nil
@@ -74,8 +74,9 @@ func (g *guard) sealShared(ctx context.Context, token fence.Token) (claim, error
 	return c, g.raise(ctx, c)
 }
 
-// verify fails unless every part of the guard works, so that nobody leads behind a guard that would admit an older
-// token. It changes nothing: each policy gets a dry run on the shared mark.
+// verify fails unless every admission policy of the guard works, so that nobody leads behind a guard that would admit
+// an older token. It tests each policy with a dry-run write to the service account that stores the shared mark, and so
+// changes nothing.
 func (g *guard) verify(ctx context.Context, token fence.Token) (c claim, err error) {
 	ctx, cancel := context.WithTimeout(ctx, sealTimeout)
 	defer cancel()
@@ -141,8 +142,8 @@ func (g *guard) whoAmI(ctx context.Context) (string, error) {
 	return user, err
 }
 
-// awaitFenced repeats a dry run with token, which is older than c's, until the policy of the shared mark denies it. It
-// fails if ctx ends first, or if c's own token is stale.
+// awaitFenced waits until the guard rejects token, which is older than the token of c. It repeats a dry-run write until
+// the policy that checks the shared mark denies it. It fails if ctx ends first, or if the token of c is itself stale.
 func (g *guard) awaitFenced(ctx context.Context, c claim, token int64) error {
 	older := c
 	older.token.Number = token

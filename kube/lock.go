@@ -71,8 +71,9 @@ func (l *Lock) leadership() (*term, error) {
 	return term, term.err()
 }
 
-// Get reports the lock as free unless this replica leads, so that the elector calls Update, where Highwater decides.
-// During a migration it returns the previous lock's record, and the elector first waits for that to expire.
+// Get reports the lock as free unless this replica leads. A standby's elector therefore always calls Update, which
+// waits for the Highwater lease. With MigrateFrom, Get returns that lock's record instead, so the elector first waits
+// until that lock is free.
 func (l *Lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
 	if previous := l.config.MigrateFrom; previous != nil {
 		return previous.Get(ctx)
@@ -81,8 +82,8 @@ func (l *Lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []b
 	if _, err := l.leadership(); err == nil {
 		record.HolderIdentity = l.Identity()
 	}
-	// The elector adopts the record only if the raw bytes differ from the last ones. So make them change when the lease
-	// is lost.
+	// The elector ignores the record unless the raw bytes differ from those of the previous call. So build the bytes
+	// from state that changes when the lease is lost.
 	return &record, fmt.Append(nil, l.leading.Load(), record.HolderIdentity), nil
 }
 
@@ -107,15 +108,17 @@ func (l *Lock) write(ctx context.Context, record resourcelock.LeaderElectionReco
 	case !l.leading.Load():
 		return l.acquire(ctx, record, method)
 	}
-	// A lost lease is not acquired again until the elector has stopped: its work would continue with a new token.
+	// The elector believes that it leads, so only renew. Do not acquire a lost lease again until the elector has
+	// stopped, or the old leadership's work would continue with a new token.
 	if err := l.renew(ctx); err != nil {
 		return err
 	}
 	return l.writePrevious(ctx, record, method)
 }
 
-// renew extends the lease if the leader can still reach Kubernetes. Highwater comes last, so that a full TTL follows each
-// success: the elector counts RenewDeadline from its next failure, and must stop before a successor starts.
+// renew extends the lease if the leader can still reach Kubernetes. It checks Kubernetes first, so that a full TTL is
+// left when it returns. The elector relies on that: it keeps leading for RenewDeadline after its next failure, and must
+// have stopped before the lease expires.
 func (l *Lock) renew(ctx context.Context) (err error) {
 	term, err := l.leadership()
 	if err != nil {
@@ -142,8 +145,9 @@ func (l *Lock) renew(ctx context.Context) (err error) {
 	return err
 }
 
-// release ends the leadership. After a failed renewal it lets the lease expire: the elector stops its work only after
-// this call, which must therefore neither wait for Highwater nor start a successor.
+// release ends the leadership, and releases the lease. If the last renewal failed, it lets the lease expire instead.
+// The elector stops its work only after this call returns, so the call must not wait for an unreachable Highwater, or
+// let a successor start while that work still runs.
 func (l *Lock) release(ctx context.Context) error {
 	term, _ := l.leadership()
 	if term == nil {
@@ -188,7 +192,7 @@ func (l *Lock) writePrevious(ctx context.Context, record resourcelock.LeaderElec
 	if l.config.MigrateFrom == nil {
 		return nil
 	}
-	record.RenewTime = metav1.Now() // the elector's time is from before the wait in the queue
+	record.RenewTime = metav1.Now() // the elector set this time before the wait for the lease, which can be long
 	return method(l.config.MigrateFrom, ctx, record)
 }
 
@@ -196,7 +200,9 @@ func (l *Lock) writePrevious(ctx context.Context, record resourcelock.LeaderElec
 // tells the lock that the elector has stopped.
 func (l *Lock) RecordEvent(event string) {
 	if event == "stopped leading" && l.leading.Swap(false) {
-		term, _ := l.leadership() // notices an expired lease, which then remains the cause of the end
+		// leadership ends the term if its lease has expired. The expiry, and not ErrClosed, then remains the term's
+		// cause.
+		term, _ := l.leadership()
 		term.end(client.ErrClosed)
 	}
 	if previous := l.config.MigrateFrom; previous != nil {

@@ -20,7 +20,7 @@ import (
 type claim struct {
 	user    string
 	token   fence.Token
-	version string // the resource version that a seal of the object returned, if any
+	version string // the object's resource version after the empty patch that sealed it, if there was one
 }
 
 func (c claim) present(header http.Header) {
@@ -38,7 +38,7 @@ func (c claim) present(header http.Header) {
 // The kinds of denial.
 const (
 	stale      = "stale"          // the mark is above the token
-	tokenless  = "token required" // like stale, for token 0
+	tokenless  = "token required" // the request has no token, although a mark is set
 	unsealed   = "unsealed"       // the request cannot raise its object's mark, so the object must be sealed first
 	restricted = "restricted"     // the request would change more of the shared mark's service account than the mark
 )

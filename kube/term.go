@@ -11,15 +11,15 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// term is one leadership. Only the elector renews it, so like a Kubernetes Lease it expires when the elector is stuck
-// or failing.
+// term is one period of this replica's leadership. Its lease is renewed only by the elector's calls, and not in the
+// background. So, like a Kubernetes Lease, it expires if the elector is stuck or failing.
 type term struct {
 	lease.Lease
 	ctx context.Context // carries the token, and ends with the leadership
 	end context.CancelCauseFunc
 
-	// firstDeadline returns the lease's deadline without the elector's renewals. The result moves earlier if the system
-	// is suspended, which time.Time does not count.
+	// firstDeadline returns the lease's deadline as it was before the elector's first renewal. It is a function,
+	// because the deadline must move earlier after a system suspend, during which Go's monotonic clock stops.
 	firstDeadline func() time.Time
 	extension     atomic.Int64 // the duration that renewals have added to firstDeadline
 }
@@ -33,7 +33,8 @@ func startTerm(held *client.Held) *term {
 	t.ctx = fence.WithToken(ctx, fence.FromLease(t.Lease))
 	go func() {
 		for t.err() == nil {
-			time.Sleep(100 * time.Millisecond) // a timer for the deadline would miss a suspend
+			// Poll for the end of the term. A timer for the deadline would fire late after a system suspend.
+			time.Sleep(100 * time.Millisecond)
 		}
 	}()
 	return t

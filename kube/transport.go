@@ -74,10 +74,13 @@ func (t *fencingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		r.Body.Close()
 	}
 	if errors.Is(err, fence.ErrFenced) {
-		_ = fence.Check(term.ctx, err) // ends the term if the rejected token is the term's
+		// If the rejected token is that of this leadership, fence.Check cancels term.ctx, which ends the leadership.
+		_ = fence.Check(term.ctx, err)
 	}
 	if seal, ok := errors.AsType[*refusal](err); ok && isTemporary(seal.response) {
-		return seal.response, nil // client-go retries or reports the seal's response like the write's own
+		// A request that seals has failed temporarily. Return its response as if it were the write's, so that client-go
+		// retries the write or reports the failure.
+		return seal.response, nil
 	}
 	return response, err
 }
@@ -86,8 +89,9 @@ func isTemporary(response *http.Response) bool {
 	return response.StatusCode == http.StatusTooManyRequests || response.StatusCode >= 500
 }
 
-// write sends r with the term's token. It seals r's object if the guard asks for that, and repeats r. A scale request
-// needs several seals if others write to its object.
+// write sends r with the token of the current leadership. If the guard denies r because r cannot raise its object's
+// mark, write seals the object and sends r again. A request to the scale subresource can need several seals, if others
+// write to the object in between.
 func (t *fencingTransport) write(r *http.Request, term *term) (*http.Response, error) {
 	ctx, token := r.Context(), fence.FromLease(term.Lease)
 	if own, ok := t.lock.tokenOf(ctx); ok && own.Number != token.Number {
@@ -125,7 +129,8 @@ func (t *fencingTransport) write(r *http.Request, term *term) (*http.Response, e
 			return response, nil
 		case d.kind == unsealed, lacksSchema(response):
 		case c.version != "" && isTemporary(response) && noRetryAfter == nil:
-			// Retry here, because client-go would retry with the resource version that the seal has replaced.
+			// The server asks for a retry. Retry here instead of in client-go, which would send the original body. That
+			// body requires the resource version from before the seal, and would cause a conflict.
 			pause += time.Duration(seconds) * time.Second
 		default:
 			return response, nil
@@ -140,7 +145,9 @@ func (t *fencingTransport) write(r *http.Request, term *term) (*http.Response, e
 				return nil, fmt.Errorf("cannot seal the object: %w", err)
 			}
 		}
-		if unrepeatable != nil { // checked after the seal, so that the caller's retry needs no seal
+		// The body cannot be sent again, so fail. This comes after the seal, so that the caller's own retry finds the
+		// object sealed.
+		if unrepeatable != nil {
 			return nil, unrepeatable
 		}
 		if len(body) > 0 {
@@ -183,8 +190,11 @@ func (t *fencingTransport) sealFor(r *http.Request, body []byte, subresource str
 	version, err := t.guard.sealObject(r.Context(), object.String(), required.version, c)
 	seal, refused := errors.AsType[*refusal](err)
 	switch {
-	case apierrors.IsNotFound(err), apierrors.IsConflict(err): // the next attempt gets the response that the caller expects
-	case refused && lacksSchema(seal.response): // the next attempt asks for another seal
+	// The object is missing or has changed. Send the write again, so that the caller gets the write's own NotFound or
+	// Conflict.
+	case apierrors.IsNotFound(err), apierrors.IsConflict(err):
+	// The API server's policies do not know this kind yet. Send the write again, whose denial leads to another seal.
+	case refused && lacksSchema(seal.response):
 	case err != nil:
 		return nil, "", err
 	case required.version != "":

@@ -68,7 +68,8 @@ func run(ctx context.Context, url string, out *log.Logger) (err error) {
 			return err
 		}
 		out.Print("worker-A's write of 105 finally reaches the database")
-		return db.inTx(context.WithoutCancel(held), write) // cancellation cannot recall a write
+		// Ignore the lease's cancellation, to act like a write that was already on its way when the lease ended.
+		return db.inTx(context.WithoutCancel(held), write)
 	}
 	c, err := client.New(client.Config{Endpoints: nodes.endpoints(), HTTP: &http.Client{Transport: &network}})
 	if err != nil {

@@ -5,7 +5,8 @@ import secrets
 
 DEBUG = True
 SECRET_KEY = secrets.token_urlsafe()
-INSTALLED_APPS = ["shop", "highwater"]  # highwater lets tests load fixtures into guarded tables, and flush them
+# The app "highwater" lets tests load fixtures into guarded tables, and flush those tables.
+INSTALLED_APPS = ["shop", "highwater"]
 ROOT_URLCONF = "shop.urls"
 MIDDLEWARE = ["django.middleware.csrf.CsrfViewMiddleware"]
 TEMPLATES = [{"BACKEND": "django.template.backends.django.DjangoTemplates", "APP_DIRS": True}]

@@ -20,7 +20,7 @@ from shop.tests import amount, bill
 @contextmanager
 def traced() -> Iterator[None]:
     """Fail unless the block commits a write, and each of its writes has a token."""
-    # The name is that of the test database. The rest comes from PGHOST and libpq's other variables.
+    # The URL names only the test database. The host and user come from PGHOST and libpq's other variables.
     command = ["highwater", "fence", "trace", "postgres:///" + quote(connection.settings_dict["NAME"]), "--yes"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, encoding="utf-8") as trace:
         assert trace.stdout
@@ -41,7 +41,7 @@ def traced() -> Iterator[None]:
 
 
 class TraceTests(TransactionTestCase):
-    """A trace counts only committed writes, so a TestCase would show it none."""
+    """A trace counts only committed writes, so these tests cannot use TestCase, which rolls every write back."""
 
     fixtures = ["invoices"]
 
@@ -58,7 +58,7 @@ class TraceTests(TransactionTestCase):
             self.leases.revoke("invoices/B-1042")
             bill(7)
 
-        # The worker reads a line after it has taken the lease.
+        # With --pause, the worker reads stdin after it has taken the lease. Let its successor bill at that moment.
         self.enterContext(mock.patch("sys.stdin", readline=successor_bills))
         with traced(), self.assertRaisesRegex(CommandError, "stale token"):
             bill(5, "--pause")
@@ -72,7 +72,7 @@ class TraceTests(TransactionTestCase):
             with ThreadPoolExecutor() as other:  # each thread has its own connection
                 other.submit(successor_bills).result()
 
-        # The worker saves the invoice inside its transaction.
+        # Stall the worker when it saves the invoice, which is inside its fenced transaction.
         pre_save.connect(stall, sender=Invoice)
         self.addCleanup(pre_save.disconnect, stall, sender=Invoice)
         with traced(), self.assertRaisesRegex(CommandError, "evicts it"):

@@ -36,7 +36,7 @@ class BillingTests(TestCase):
             with highwater.django.fenced(self.leases.take_over("invoices/B-1042")):
                 Invoice.objects.filter(pk="B-1042").update(amount=107)
 
-        # The worker reads a line after it has taken the lease.
+        # With --pause, the worker reads stdin after it has taken the lease. Let the rival write at that moment.
         with mock.patch("sys.stdin", readline=rival_writes), self.assertRaisesRegex(CommandError, "stale token"):
             bill(5, "--pause")
         self.assertEqual(amount(), 107)

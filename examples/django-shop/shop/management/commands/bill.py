@@ -29,7 +29,8 @@ class Command(BaseCommand):
         if pause:
             sys.stdin.readline()
 
-        # The block shuts out earlier holders before it reads, so the amount stays current until the write.
+        # The fenced block presents the token before it reads, so no earlier holder can change the amount between the
+        # read and the write.
         with highwater.django.fenced(lease):
             invoice = Invoice.objects.get(pk=invoice_id)
             invoice.amount += fee

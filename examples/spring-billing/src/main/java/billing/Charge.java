@@ -6,7 +6,10 @@ import jakarta.persistence.Id;
 import jakarta.persistence.ManyToOne;
 import jakarta.persistence.Table;
 
-/** The note is not mapped, so that the job's update cannot undo a request's edit. */
+/**
+ * A charge that the billing job adds to its invoice. The column {@code note} is not mapped, so that
+ * the job's update cannot undo an edit that an HTTP request has made to the note.
+ */
 @Entity
 @Table(name = "charges")
 class Charge {
