@@ -26,8 +26,8 @@ func (c *Client) loadAPIKey() (err error) {
 	return err
 }
 
-// authorization returns the Authorization header for one attempt, or "". It reuses the previous header, because a token
-// has a kilobyte or more.
+// authorization returns the Authorization header for one attempt, or "". It reuses the previous header's string while
+// the API key is unchanged. That saves a copy per attempt, because a workload's JWT can have a kilobyte or more.
 func (c *Client) authorization() string {
 	const scheme = "Bearer "
 	key := c.config.APIKey
@@ -45,8 +45,9 @@ func (c *Client) authorization() string {
 	return *header
 }
 
-// apiKeyRefusal handles the error of a request that follows a grant to confirm it. If err refuses the API key, apiKeyRefusal returns
-// err with its outcome set to unknown, because the lease may last until it expires. Otherwise it returns nil.
+// apiKeyRefusal returns err if it is a 401 or 403, and otherwise nil. err is from a request that renews or repeats a
+// new grant. The returned error is marked as an unknown outcome, because the lease was granted, and may last until it
+// expires.
 func apiKeyRefusal(err error) error {
 	e, ok := errors.AsType[*lease.Error](err)
 	if !ok || e.Code != lease.CodeUnauthenticated && e.Code != lease.CodeForbidden {
@@ -56,8 +57,8 @@ func apiKeyRefusal(err error) error {
 	return err
 }
 
-// reloadKeyAfter401 returns f, adjusted if it is a 401 for an API key from a file. The file may have been replaced, so the
-// request can be retried, and the next attempt reads the file again.
+// reloadKeyAfter401 handles a 401 for an API key from a file, which may have been replaced since it was read. It makes
+// the next attempt read the file again, and marks f as retryable. It returns f, which is unchanged in any other case.
 func (c *Client) reloadKeyAfter401(f *failure) *failure {
 	if c.keyFile != nil && f.err.Code == lease.CodeUnauthenticated {
 		c.keyFile.Expire()

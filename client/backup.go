@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// backupStall is how long a node may stall while it sends a backup. The node has the whole state in memory.
+	// backupStall is how long a node may stall while it sends a backup. The limit is short because the node reads the
+	// state from memory, not from a disk.
 	backupStall = 10 * time.Second
 	// uploadStall is how long a node may stall while it receives a backup, which it writes to its disk.
 	uploadStall = time.Minute
@@ -42,7 +43,9 @@ func (c *Client) Backup(ctx context.Context, w io.Writer, stale bool) error {
 	body := readerFunc(func(p []byte) (int, error) {
 		defer time.AfterFunc(backupStall, func() { cancel(errStalled) }).Stop()
 		n, err := resp.Body.Read(p)
-		if err == io.EOF && ctx.Err() != nil { // net/http returns the context's cause, which can be io.EOF too
+		// Do not mistake a cancellation for the end of the backup. After a cancellation, net/http returns
+		// context.Cause(ctx), which can itself be io.EOF.
+		if err == io.EOF && ctx.Err() != nil {
 			err = ctx.Err()
 		}
 		return n, err
@@ -86,7 +89,7 @@ func (c *Client) Restore(ctx context.Context, file io.Reader, r lease.RestoreReq
 	stall := time.AfterFunc(uploadStall, func() { cancel(errStalled) })
 	defer stall.Stop()
 	upload := readerFunc(func(p []byte) (int, error) {
-		stall.Stop() // a slow file is not the node's fault
+		stall.Stop() // pause the node's stall timer while the local file is read
 		n, err := file.Read(p)
 		if err == nil {
 			stall.Reset(uploadStall)

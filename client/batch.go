@@ -41,7 +41,8 @@ type batchResponse[T any] struct {
 	Results []T `json:"results"`
 }
 
-// success has the fields of every kind of successful result.
+// success is the JSON form of one operation's result in a batch response. It combines the fields that a successful
+// acquire, renewal, release or sequence request returns.
 type success struct {
 	wire.Lease
 	Status   int         `json:"status"`
@@ -51,7 +52,8 @@ type success struct {
 	Last     lease.Token `json:"last"`
 }
 
-// decodeResults reads the results of operations. It takes a second pass only if some operations were refused.
+// decodeResults returns a decoder for the response to a batch of the given operations. The decoder parses the body a
+// second time, to read the errors, only if some operations were refused.
 func decodeResults(operations []lease.Operation) decoder[[]lease.OperationResult] {
 	return func(body []byte) ([]lease.OperationResult, error) {
 		response := batchResponse[success]{make([]success, 0, len(operations))}

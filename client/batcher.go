@@ -14,18 +14,20 @@ import (
 )
 
 const (
-	// maxUnbatched is how many concurrent calls are sent alone. So few calls would lose more by waiting than a batch
-	// would save.
+	// maxUnbatched is how many calls can be in progress before further calls are batched. With fewer calls, the wait for
+	// a batch to form would cost more than the batch would save.
 	maxUnbatched = 4
-	// minQueueDelay and maxQueueDelay bound how long calls wait for the previous request, which may be stuck at a frozen
-	// node.
+	// minQueueDelay and maxQueueDelay bound how long a batch collects calls while the batcher's previous request is still
+	// in flight. The wait needs a limit because that request may be stuck at a frozen node.
 	minQueueDelay = 10 * time.Millisecond
 	maxQueueDelay = time.Second
-	// maxBatchBytes keeps a batch below the 16 KiB at which nodes throttle it, and so below lease.MaxOperations.
+	// maxBatchBytes keeps a batch below 16 KiB, above which a node that is short of memory can refuse it. A batch of this
+	// size also has fewer than lease.MaxOperations operations.
 	maxBatchBytes = 16_000
 )
 
-// result is the response to a call: a lease, a range, or neither.
+// result is the response to a call that can be batched: a lease for an acquire or a renewal, a range of values for
+// Next, and nothing for a release.
 type result = timed[lease.OperationResult]
 
 func asResult(got timed[lease.Lease], err error) (result, error) {
@@ -37,7 +39,7 @@ func asLease(got result, err error) (timed[lease.Lease], error) {
 }
 
 // batcher collects the calls that arrive while a request is in flight, and sends them as the next request. Each kind of
-// operation has its own batcher, so that whatever blocks or refuses grants does not affect renewals.
+// operation has its own batcher, so that a batch of acquires that is slow or refused cannot hold up renewals.
 type batcher struct {
 	mu       sync.Mutex
 	open     *batch        // the batch that accepts calls; nil if no batch is waiting
@@ -67,7 +69,8 @@ type call struct {
 	encoded   []byte
 	abandoned atomic.Bool // the caller will not read the result
 
-	// A call that succeeded has value, and in sent the start time of the attempt. A call that failed has err.
+	// The call's result. After a success, value is set, and sent is when the successful attempt began. After a failure,
+	// err is set.
 	value *lease.OperationResult
 	sent  instant
 	err   error
@@ -80,7 +83,7 @@ func (c *call) result() (result, error) {
 	return result{*c.value, c.sent}, nil
 }
 
-// sender sends one call through its ordinary route, with retries.
+// sender sends one call as a request of its own, without batching, and retries it as needed.
 type sender func(context.Context) (result, error)
 
 // mayBatch reports whether a call can share a request. A shared request lacks the values of ctx, from which a custom
@@ -129,8 +132,8 @@ func (c *Client) submit(ctx context.Context, q *batcher, o lease.Operation, alon
 // backgroundKey marks the context of a renewal that no caller is waiting for.
 type backgroundKey struct{}
 
-// queueDelay returns how long a call may wait for the previous request. The delay limits the number of open requests
-// while the cluster is slow.
+// queueDelay returns how long a call may wait in a batch for the batcher's previous request to finish. The delay is
+// longer while the cluster is slow, which makes batches larger and keeps fewer requests open.
 func (c *Client) queueDelay(now time.Duration, one *call) time.Duration {
 	delay := policy.Never
 	if one.operation.Renew == nil || one.ctx.Value(backgroundKey{}) == nil {
@@ -164,7 +167,9 @@ func (q *batcher) join(c *Client, one *call) *batch {
 		b.flush.Reset(0)
 		b = nil
 		if delay == minQueueDelay {
-			q.previous = nil // do not wait: the new batch can then share a log entry with the full batch
+			// Send the next batch without waiting for the previous request. It then reaches the leader at about the same time
+			// as the full batch, and the two can share a Raft log entry.
+			q.previous = nil
 		}
 	}
 	if b == nil {
@@ -205,7 +210,7 @@ func (q *batcher) isClosed(b *batch) bool {
 	return b.closed
 }
 
-// run sends a batch when its turn comes.
+// run sends b once the batcher's previous request has finished, or b's flush timer has fired.
 func (q *batcher) run(c *Client, b *batch, previous <-chan struct{}) {
 	defer b.cancel()
 	defer close(b.done)

@@ -16,7 +16,8 @@ const batchKeyLife = 55 * time.Second
 // encodeOperation returns o as an element of a batch, or false if a node would reject the whole batch because of it.
 func encodeOperation(o lease.Operation) ([]byte, bool) {
 	element := wire.FromOperation(o)
-	if element.Metadata != nil { // the only field that Check does not validate
+	// Validate the metadata by parsing it as a node would. The caller has already validated every other field.
+	if element.Metadata != nil {
 		body, err := encode("metadata", wire.FromAcquire(*o.Acquire))
 		if err != nil {
 			return nil, false
@@ -52,11 +53,14 @@ func combine(calls []*call) (request, []lease.Operation) {
 	return r, operations
 }
 
-// sendCalls sends calls as one request and sets their results.
+// sendCalls sends calls as one batch request, and sets their results.
 //
-// It returns false if the only attempt was not applied, or a proxy blocked them all, so that each call can retry or
-// fail on its own terms. The calls stay together once an attempt is in doubt, because the idempotency key covers them
-// all. So do renewals and releases during an outage or an overload, and all calls when a proxy asks for a pause.
+// It returns false if the caller should instead send each call alone, with its own retries. That happens if the batch's
+// only attempt was not applied, or if a proxy blocked every attempt. The calls stay in one batch in three cases:
+//
+//   - an attempt may have been applied, so the retry must be the same batch with the same idempotency key
+//   - the calls are renewals or releases, and the cluster is unavailable or overloaded
+//   - a proxy has asked for a pause with Retry-After
 func (c *Client) sendCalls(ctx context.Context, calls []*call) bool {
 	r, operations := combine(calls)
 	began := c.clock.now()
@@ -72,9 +76,12 @@ func (c *Client) sendCalls(ctx context.Context, calls []*call) bool {
 			firstBlocked.Store(true)
 			failed.outcome = rejected
 		case attempts.Load() == 1 && !r.urgent && (failed.fromNode || failed.err.RetryAfter == 0):
-			failed.outcome = rejected // a retry of the batch would include grants whose callers have left
+			// The batch's only attempt was not applied, so stop and send each call alone. A retry of the whole batch would
+			// also acquire leases for callers who have since given up.
+			failed.outcome = rejected
 		case failed.outcome == decided:
-			// One such refusal is an idempotency-key mismatch, which means that permissions have changed.
+			// A refusal of the whole batch does not show what earlier attempts did, so do not treat it as their outcome. An
+			// idempotency-key mismatch, for example, only means that the API key's permissions changed between attempts.
 			failed.outcome = rejected
 		}
 		return timed[[]lease.OperationResult]{results, sent}, failed
@@ -93,7 +100,7 @@ func (c *Client) sendCalls(ctx context.Context, calls []*call) bool {
 	for i, one := range calls {
 		switch refusal := got.value[i].Err; {
 		case refusal == nil && one.operation.Acquire != nil && one.abandoned.Load():
-			go c.discard(got.value[i].Lease) // the response came too late for withdrawBatched
+			go c.discard(got.value[i].Lease) // the caller has stopped waiting, so release its lease
 		case refusal == nil:
 			one.value, one.sent = &got.value[i], got.sent
 		case retried && !provesNotApplied(refusal, r, -c.clock.until(began)):
@@ -105,12 +112,13 @@ func (c *Client) sendCalls(ctx context.Context, calls []*call) bool {
 	return true
 }
 
-// provesNotApplied reports whether the refusal of an operation proves that no earlier attempt of its batch r applied the
-// operation either. age is the time since the first attempt.
+// provesNotApplied reports whether a refusal of one operation, in a retry of batch r, proves that no earlier attempt
+// applied that operation. age is the time since the batch's first attempt.
 func provesNotApplied(refusal *lease.Error, r request, age time.Duration) bool {
 	if r.key == "" {
 		return decidedByState[refusal.Code]
 	}
-	// Permissions are checked before the idempotency key. Every other refusal is stored under it.
+	// While a node remembers the idempotency key, a retry gets the first attempt's result, so a refusal is final.
+	// Forbidden is the exception, because a node checks permissions before it looks the idempotency key up.
 	return refusal.Code != lease.CodeForbidden && age < batchKeyLife
 }

@@ -6,12 +6,14 @@ const defaultFileLimit = 1 << 16
 // budget divides the process's file descriptors among the connections. Acquires that wait in a queue ("waits") may use
 // half of them, and requests that do not wait ("short requests") a quarter, even when every route is tried.
 type budget struct {
-	waits int // how many waits may be open at once; each has two connections while it is being resent
+	// waits is how many waiting acquires may be open at once. Each needs two connections while it is resent to keep its
+	// position in the queue.
+	waits int
 
-	// The remaining limits apply to each route.
+	// The limits below apply to each route, which is one address of an endpoint.
 	waitConnections  int
 	shortConnections int
-	ordinaryRequests int // short requests that neither keep nor give back a lease
+	ordinaryRequests int // the limit on requests other than waiting acquires, renewals and releases
 }
 
 func newBudget(files, routes int) budget {

@@ -22,7 +22,7 @@ const closeGrace = time.Second
 func (c *Client) Close() error {
 	c.close()
 	for _, k := range c.keepers.all() {
-		k.check() // if the lease was lost unnoticed, that loss should be the cause
+		k.check() // check for expiry first, so that a lost lease's context reports the loss instead of ErrClosed
 		k.cancel(ErrClosed)
 	}
 	c.disconnectIfClosed()

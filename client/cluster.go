@@ -79,15 +79,16 @@ func (c *Client) MoveLeader(ctx context.Context, to string) (string, error) {
 	return leads.Leader, err
 }
 
-// ResumeNode ends the pause of one node that was started with --paused or recovered: the first node that responds. To
-// choose the node, use a client with a single endpoint.
+// ResumeNode lets a paused node issue tokens and sequence values again. A node is paused after a recovery, or if it was
+// started with --paused. The call resumes only the first node that responds. To choose the node, use a client with a
+// single endpoint.
 func (c *Client) ResumeNode(ctx context.Context) (wire.Resumed, error) {
 	return send(ctx, c, request{method: http.MethodDelete, path: "/v1/node/pause", once: true}, decode[wire.Resumed])
 }
 
-// ResumeNodeDespiteOverflow is ResumeNode, even if [lease.Pause] lists nodes as Overflowed: they have refused more
-// starts of sequences than they could record. The caller vouches that every sequence which applications start has been
-// given its start.
+// ResumeNodeDespiteOverflow is ResumeNode, even if [lease.Pause] lists nodes as Overflowed. A paused node refuses
+// requests to start a sequence, and records their names. An overflowed node has refused more than it could record, so
+// the list is incomplete. Call this only after starting every sequence that your applications start themselves.
 func (c *Client) ResumeNodeDespiteOverflow(ctx context.Context) (wire.Resumed, error) {
 	r := request{method: http.MethodDelete, path: "/v1/node/pause?accept_overflow=true", once: true}
 	return send(ctx, c, r, decode[wire.Resumed])

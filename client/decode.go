@@ -76,7 +76,7 @@ func checkAcquired(l lease.Lease, name string, limit int) (lease.Lease, error) {
 	return checkLease(l, l.Resource, 0)
 }
 
-// decodeMultiLease reads the lease on several resources.
+// decodeMultiLease reads the response to an acquire of several resources, and checks that it names exactly those.
 func decodeMultiLease(resources []string) decoder[lease.Lease] {
 	return func(body []byte) (lease.Lease, error) {
 		response, err := decode[wire.Grant](body)

@@ -15,7 +15,7 @@ type keeper struct {
 	ttl    time.Duration
 	lost   lease.Code                             // the error code with which a loss cancels ctx
 	renew  func(context.Context) (instant, error) // returns the new expiry
-	late   func(left time.Duration)               // called when only half of the TTL is left, once until the next renewal
+	late   func(left time.Duration)               // reports that a renewal is overdue, when half of the TTL is left
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	woken  chan struct{}
@@ -34,7 +34,8 @@ func (k *keeper) renewAt() time.Duration { return k.ttl * 3 / 4 }
 // margin is how long before the expiry the context is cancelled. It covers clock drift and the time to stop.
 func (k *keeper) margin() time.Duration { return k.ttl / 8 }
 
-// start begins renewing. A grant that arrived late is renewed first, while no work depends on it yet.
+// start begins renewing in the background. If the grant arrived with less than half of its TTL left, start first renews
+// it, before the holder's work begins.
 func (k *keeper) start() error {
 	k.renewed, k.woken = make(chan struct{}), make(chan struct{}, 1)
 	if k.clock.until(k.expiry) < k.ttl/2 {
@@ -76,7 +77,7 @@ func (k *keeper) retryPause() time.Duration { return min(k.ttl/16, maxBackoff) }
 func (k *keeper) run() {
 	finished := make(chan struct{}, 1)
 	renewing := false
-	var reported <-chan struct{} // identifies the renewal that was last reported late
+	var reported <-chan struct{} // the k.renewed channel at the last call of k.late, so that each delay is reported once
 	for {
 		awaited, left := k.nextRenewal(), k.check()
 		if left <= k.ttl/2 && awaited != reported && k.ctx.Err() == nil {
@@ -195,8 +196,9 @@ func (k *keeper) nextRenewal() <-chan struct{} {
 	return k.renewed
 }
 
-// checkedContext calls check whenever its state is read. After a pause or a suspend, the holder's goroutine may run
-// before the keeper's.
+// checkedContext is a lease's context that calls check, which cancels it if the lease has expired, whenever Done or Err
+// is called. A background goroutine is not enough: after the process was paused or suspended, the holder's code may run
+// before that goroutine does.
 type checkedContext struct {
 	context.Context
 	check func()

@@ -15,7 +15,8 @@ const (
 	minSuspend = 10 * time.Millisecond
 )
 
-// keeperSet is the keepers that are running.
+// keeperSet tracks the renewal loops (keepers) of a client's held leases and sessions, so that Close can stop them, and
+// a system suspend can wake them.
 type keeperSet struct {
 	mu      sync.Mutex
 	running map[*keeper]struct{}
@@ -33,11 +34,12 @@ func (s *keeperSet) add(k *keeper) {
 		s.polling = true
 		s.pollClock(k.clock, k.clock.now())
 	}
-	k.wake() // the system may have been suspended since the keeper started
+	k.wake() // make k read the clock, in case the system was suspended before k joined the set
 }
 
-// pollClock wakes the keepers after a suspend, for as long as any keeper runs. One timer serves all keepers, because
-// polling by thousands of them would take CPU time from their renewals.
+// pollClock detects a system suspend, and then wakes the renewal loop (keeper) of each lease and session. It runs for
+// as long as any keeper does. One timer serves all keepers, because polling by thousands of them would take CPU time
+// from their renewals.
 func (s *keeperSet) pollClock(c clock, since instant) {
 	time.AfterFunc(clockPoll, func() {
 		s.mu.Lock()

@@ -53,7 +53,8 @@ func (c *Client) followLeader(ctx context.Context, from *route, response http.He
 	if leader == "" || leader == response.Get("Highwater-Node") || c.config.OneAttempt {
 		return
 	}
-	// Probes keep the call's context values for a custom transport, but must not report to its trace.
+	// A call with an httptrace starts no search for the leader. The search's requests inherit the call's context values,
+	// which a custom transport may need, and so would show up in the call's trace.
 	if httptrace.ContextClientTrace(ctx) != nil || !c.search.due(leader) {
 		return
 	}

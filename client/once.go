@@ -11,12 +11,14 @@ import (
 )
 
 // RunOnce calls work under a lease, unless the run has already succeeded, and reports whether it called work. Every
-// host calls it with the same run, such as today's date. They take turns for up to r.Wait, until work returns nil on
-// one of them. That leaves the lease RESOURCE/.done/RUN for 24 hours, as highwater lock --once does.
+// host calls it with the same name for the run, such as today's date. The hosts hold the lease one after another, for
+// up to r.Wait, until work returns nil on one of them. The success is recorded for 24 hours as the lease
+// RESOURCE/.done/RUN, as highwater lock --once does.
 //
-// The error is nil if the run has succeeded on any host. It is work's own after a failure, [lease.ErrLeaseHeld] if the
-// wait ran out, and the cause of [Held.Context] if that ended before work returned nil. The other errors are those of
-// [Client.Hold]. If the success cannot be recorded, RunOnce logs a warning, and another host may repeat the run.
+// The error is nil if the run has succeeded on any host. If work fails, RunOnce returns its error. The error is
+// [lease.ErrLeaseHeld] if the wait ran out, and the cause of [Held.Context] if that context ended before work returned
+// nil. The other errors are those of [Client.Hold]. If the success cannot be recorded, RunOnce logs a warning, and
+// another host may repeat the run.
 //
 // r.Wait is required. r cannot have a MinHold, Limit, Replacing or Key.
 func (c *Client) RunOnce(ctx context.Context, r lease.AcquireRequest, run string, work func(*Held) error) (ran bool, err error) {
@@ -33,7 +35,8 @@ func (c *Client) RunOnce(ctx context.Context, r lease.AcquireRequest, run string
 	if err := work(held); err != nil {
 		return true, err
 	}
-	if held.Context().Err() != nil { // work may have stopped early
+	if held.Context().Err() != nil {
+		// The lease's context has ended, so work may have returned nil without finishing. Record no success.
 		return true, context.Cause(held.Context())
 	}
 	success := lease.AcquireRequest{Resource: record, Holder: r.Holder, TTL: once.DefaultKeep}
@@ -53,8 +56,8 @@ func checkRunOnce(r lease.AcquireRequest) error {
 	return nil
 }
 
-// holdUnlessDone returns a lease under which the run has no record of success. If the run has a record, it returns nil
-// and no error.
+// holdUnlessDone acquires the lease for a run that has not succeeded yet. record is the name of the lease that marks
+// the run's success. If that lease exists, holdUnlessDone returns nil and no error.
 func (c *Client) holdUnlessDone(ctx context.Context, r lease.AcquireRequest, record string, limit waitLimit) (*Held, error) {
 	check := func() error {
 		if _, done, err := once.Find(ctx, c, record); !done {

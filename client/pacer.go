@@ -9,24 +9,24 @@ import (
 )
 
 const (
-	// maxSending is how many attempts the pacer lets start before any of them has written its request.
+	// maxSending is how many attempts of waiting acquires can be between their start and the writing of their request.
 	maxSending = 4
-	// maxPermitTime is how long an attempt counts toward maxSending at most. An attempt that takes longer is waiting for a
-	// connection rather than for the CPU.
+	// maxPermitTime is the longest that an attempt counts toward maxSending. An attempt that takes longer to write its
+	// request is waiting for a connection rather than for the CPU, so it need not hold up other attempts.
 	maxPermitTime = 15 * time.Millisecond
 )
 
-// pacer limits how fast the attempts of waiting acquires and of their withdrawals start, because a process can have
-// thousands. An attempt needs a permit, which lasts until its request is written. Started together in a process that is
-// short of CPU time, the attempts would delay renewals. They would also delay each other until all were resent to
-// another endpoint, which would multiply the work.
+// pacer limits how many attempts of waiting acquires, and of their withdrawals, start at once. Each attempt needs a
+// permit, which it keeps until its request is written. A process can have thousands of waiting acquires. If they all
+// started together while CPU time is short, they would delay renewals. They would also delay each other until all were
+// resent to another endpoint, which would multiply the work.
 //
-// Renewals are not paced, and while one is in progress, only one attempt has a permit. Attempts that continue a wait go
-// before new waits, so that a waiter keeps its place.
+// Renewals need no permit, and while a renewal is in progress, only one permit is given out. An acquire that is being
+// resent goes before new acquires, so that it keeps its position in the cluster's queue.
 type pacer struct {
 	mu                sync.Mutex
 	sending, renewals int
-	continuing, fresh list.List // of *permit
+	continuing, fresh list.List // queues of *permit: for acquires that are being resent, and for new acquires
 }
 
 // permit is an attempt's permission to start.
@@ -38,7 +38,8 @@ type permit struct {
 	ended   bool
 }
 
-// join queues for a permit. The caller must end the permit, whether or not it has come.
+// join requests a permit for one attempt, which may start once the permit's ready channel is closed. continuing gives
+// priority to an acquire that was sent before. The caller must call end, whether or not the permit was granted.
 func (p *pacer) join(continuing bool) *permit {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -84,8 +85,8 @@ func (t *permit) isGranted() bool {
 	}
 }
 
-// use returns the context for the attempt, which ends the permit once the request is written. The caller must call done
-// when the attempt has returned.
+// use returns a context for the attempt that holds permit t. The context returns the permit to the pacer once the HTTP
+// request is written. The caller must call done when the attempt has finished.
 func (t *permit) use(ctx context.Context) (_ context.Context, done func()) {
 	timer := time.AfterFunc(maxPermitTime, t.end)
 	done = func() {

@@ -7,8 +7,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Pause returns the sequences that applications have asked for while the cluster has been paused. It requires the admin
-// permission, but no leader.
+// Pause returns the sequences that applications have tried to use or start while the cluster has been paused, as it is
+// after a recovery. It does not pause anything. It requires the admin permission, but no leader.
 func (c *Client) Pause(ctx context.Context) (lease.Pause, error) {
 	pause, err := send(ctx, c, get("/v1/node/pause"), decode[wire.Pause])
 	return pause.ToPause(), err

@@ -9,8 +9,8 @@ import (
 
 const recoveryPath = "/v1/cluster/recovery"
 
-// Recovery returns the figures that an operator needs to call [Client.FinishRecovery] on a paused cluster. A cluster
-// that is not paused refuses. It requires the admin permission.
+// Recovery returns the figures from which an operator chooses the token floor for [Client.FinishRecovery]. It fails
+// unless the cluster is paused, as it is after a recovery. It requires the admin permission.
 func (c *Client) Recovery(ctx context.Context) (lease.Recovery, error) {
 	req := get(recoveryPath)
 	req.patience = adminPatience
@@ -18,9 +18,14 @@ func (c *Client) Recovery(ctx context.Context) (lease.Recovery, error) {
 	return lease.Recovery(recovery), err
 }
 
-// FinishRecovery makes a paused cluster continue above r.AtLeast. In one step, it forbids renewing any lease, ends all
-// sessions and waits, moves the sequences without an explicit start above the floor, and freezes the others. It changes
-// nothing if it has already been done during this pause, with a floor at least as high.
+// FinishRecovery prepares a cluster that is paused after a recovery to issue tokens above r.AtLeast. In one step, it:
+//
+//   - forbids renewing any existing lease
+//   - ends all sessions and waiting acquires
+//   - moves the sequences that have no explicit start above the new floor
+//   - freezes the other sequences, which issue nothing until they are started again
+//
+// It changes nothing if it has already been done during this pause, with a floor at least as high.
 func (c *Client) FinishRecovery(ctx context.Context, r lease.FloorRequest) (lease.Floor, error) {
 	return c.FinishRecoveryWithStarts(ctx, lease.FinishRequest{FloorRequest: r})
 }

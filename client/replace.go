@@ -12,7 +12,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// checkReplacing validates r.Replacing. A batch can acquire only one resource, and a pool could grant another slot.
+// checkReplacing validates r.Replacing, the token of a reservation to release in one batch with the acquire. It refuses
+// r.With, because an acquire in a batch takes only one resource. It refuses r.Limit, because the pool could grant
+// another slot than the reserved one.
 func checkReplacing(r lease.AcquireRequest) error {
 	switch {
 	case r.Replacing == 0:
@@ -25,9 +27,9 @@ func checkReplacing(r lease.AcquireRequest) error {
 	return lease.CheckToken("Replacing", r.Replacing)
 }
 
-// replaceOrWait ends a reservation and acquires its resource in one step. If somebody else has the resource, it then
-// waits like any other acquire. The first step bypasses the [waitRoom], which may be full of acquires that are waiting
-// for this reservation to end.
+// replaceOrWait releases the reservation r.Replacing and acquires its resource, in one request. If somebody else has
+// the resource, it then waits like any other acquire. The first request bypasses the client's limit on waiting
+// acquires, because acquires that wait for this very reservation may have filled that limit.
 func (c *Client) replaceOrWait(ctx context.Context, r lease.AcquireRequest, acquire acquirer) (timed[lease.Lease], error) {
 	limit := waitLimit{time.Now(), r.Wait}
 	got, err := acquire(ctx, r)
@@ -51,7 +53,8 @@ func (c *Client) explainRefusal(ctx context.Context, resource string, reservatio
 	if !ok || state.Code != lease.CodeNotHeld {
 		return cmp.Or(unheld, err)
 	}
-	if state.Reason != lease.ReasonMinHold || state.CurrentToken != reservation { // the hold is another grant's, or has ended
+	// Keep the lease-held error if the minimum hold has ended, or belongs to another lease than the reservation.
+	if state.Reason != lease.ReasonMinHold || state.CurrentToken != reservation {
 		return err
 	}
 	return lease.BadRequest("Replacing", "the reservation has a minimum hold, which keeps its own job out; "+

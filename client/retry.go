@@ -73,7 +73,8 @@ func (a *retrier[T]) attempt(ctx context.Context, at policy.Attempt) attempted[T
 	return attempted[T]{at, value, failed}
 }
 
-// attemptWithPermit is attempt within a permit of the pacer. t is nil for an attempt that is not paced.
+// attemptWithPermit makes an attempt, and returns the pacer's permit t once the request is written. t is nil for a
+// request that needs no permit.
 func (a *retrier[T]) attemptWithPermit(ctx context.Context, at policy.Attempt, t *permit) attempted[T] {
 	if t != nil {
 		var done func()
@@ -83,11 +84,11 @@ func (a *retrier[T]) attemptWithPermit(ctx context.Context, at policy.Attempt, t
 	return a.attempt(ctx, at)
 }
 
-// runInline makes the first attempt on the calling goroutine, with one context and one timer. If that attempt is slow,
-// run continues in the background, and cancels it when it ends.
+// runInline makes the first attempt on the calling goroutine, which is cheaper than starting a goroutine for it. If
+// that attempt is slow, [retrier.run] starts further attempts in the background, and cancels the first attempt when the
+// request is finished.
 //
-// With a transport that the user supplies, every attempt gets its own goroutine instead, because that transport may
-// ignore cancellation.
+// runInline is not used with Config.HTTP, whose transport may ignore cancellation and so block the caller.
 func (a *retrier[T]) runInline() (T, error) {
 	at, _ := a.start()
 	ctx, cancel := context.WithCancelCause(a.ctx)
@@ -101,7 +102,9 @@ func (a *retrier[T]) runInline() (T, error) {
 		defer time.AfterFunc(timeout-(a.client.now()-at.Sent), func() { cancel(context.DeadlineExceeded) }).Stop()
 		h.value, h.err = a.run(h.first)
 	}
-	slow := time.AfterFunc(min(a.call.Due-at.Sent, timeout, policy.HedgeDelay), takeOver) // run also watches for Close
+	// Hand over to a.run when the next attempt is due, and after HedgeDelay at the latest, because only a.run notices
+	// that the client has been closed.
+	slow := time.AfterFunc(min(a.call.Due-at.Sent, timeout, policy.HedgeDelay), takeOver)
 	got := a.attempt(ctx, at)
 	prompt := slow.Stop()
 	if prompt && got.failed == nil {
@@ -129,7 +132,7 @@ func (a *retrier[T]) run(first <-chan attempted[T]) (T, error) {
 	results, returned := make(chan attempted[T]), make(chan struct{})
 	defer close(returned)
 	granted, started := false, first != nil
-	var next *permit // the permit of the attempt that is due, if the request is paced
+	var next *permit // the pacer's permission to start the attempt that is due; nil if none is needed
 	defer func() {
 		next.end()
 		if !granted {
@@ -154,8 +157,8 @@ func (a *retrier[T]) run(first <-chan attempted[T]) (T, error) {
 			next = a.client.pacer.join(started || a.request.urgent)
 			continue
 		} else if next != nil && !next.isGranted() {
-			// Wait for the pacer only until RetryFor has passed. While connections hang, other waiting acquires can
-			// occupy every permit indefinitely.
+			// The attempt is due, but the pacer is letting other waiting acquires start first. Give up once RetryFor has
+			// passed, because while connections hang, those acquires can hold every permit indefinitely.
 			ready, tooLate = next.ready, time.After(a.call.RetryFor-(a.client.now()-a.began))
 		} else if len(first) == 0 && (!started || closed == nil || !a.client.closed()) {
 			if at, ok := a.start(); ok {
@@ -184,7 +187,7 @@ func (a *retrier[T]) run(first <-chan attempted[T]) (T, error) {
 		case <-done:
 			done = nil
 			a.stop()
-			a.cancel() // the open attempts now report whether they were sent
+			a.cancel() // the cancelled attempts still return results, which show whether they were sent
 			continue
 		case <-closed:
 			closed, graceOver, a.closing = nil, time.After(closeGrace), true
@@ -226,8 +229,8 @@ func (a *retrier[T]) linger() {
 	}()
 }
 
-// outcomeUnknown returns an outcome-unknown error that includes last, the request's last error. It is for a request with an
-// earlier attempt that may have been applied.
+// outcomeUnknown returns an outcome-unknown error that includes last, the request's last error. It is for a request
+// with an earlier attempt that may have been applied.
 func outcomeUnknown(last *lease.Error) *lease.Error {
 	if last.Code == lease.CodeOutcomeUnknown {
 		return last

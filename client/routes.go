@@ -40,7 +40,7 @@ type router struct {
 	firstContact sync.Once
 
 	mu    sync.Mutex
-	pools [][]*pools // by endpoint and slot, including slots that no longer have an address
+	pools [][]*pools // indexed by endpoint, then by the index of its IP address; entries stay if an address disappears
 }
 
 func (c *Client) routes() []*route { return *c.router.current.Load() }
@@ -79,10 +79,13 @@ func (c *Client) initRoutes() {
 	}
 }
 
-// lookUpNames runs before the first request, so that a failover needs no resolver.
+// lookUpNames starts resolving the host names of all endpoints. It runs before the first request, so that a later
+// failover works even if DNS is down by then.
 func (c *Client) lookUpNames() {
 	for _, u := range c.router.urls {
-		if !isProxied(u) || c.router.onlyName != "" { // with a proxy, the lookup only serves warnOfUnusedAddresses
+		// A proxy resolves names itself. Look up a proxied name only if it is the sole endpoint, to warn if it has several
+		// addresses among which the client cannot fail over.
+		if !isProxied(u) || c.router.onlyName != "" {
 			c.router.dialer.LookUp(u.Hostname())
 		}
 	}
@@ -95,8 +98,9 @@ func isProxied(u *url.URL) bool {
 	return proxy != nil
 }
 
-// updateRoutes runs after each lookup. The first route of every endpoint comes before the second of any, because two
-// addresses of a name are more likely than two endpoints to lead to the same node.
+// updateRoutes rebuilds the list of addresses to fail over among, after each DNS lookup. It lists the first address of
+// every endpoint before the second address of any. Two addresses of one name are more likely to lead to the same node
+// than two endpoints are, so this order reaches a different node sooner.
 func (c *Client) updateRoutes() {
 	r := &c.router
 	r.mu.Lock()

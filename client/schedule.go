@@ -137,18 +137,20 @@ func (s *schedule) failed(a policy.Attempt, f *failure) {
 	if s.ctx.Err() != nil || s.closing || s.client.config.OneAttempt && f.outcome != queued {
 		s.stop()
 	}
-	if s.call.Refused() && a.Retry { // findNode relies on the endpoint that responded
+	// If a retry got the refusal that ends the call, make later calls begin at that endpoint, which has proved to be
+	// reachable. findNode relies on this to choose the node for a request that cannot be repeated.
+	if s.call.Refused() && a.Retry {
 		s.client.policy.Prefer(a.Endpoint)
 	}
 }
 
 func (s *schedule) stop() { s.call.Due = policy.Never }
 
-// giveUp ends a request that no attempt has settled, and returns its error.
+// giveUp ends a request that got neither a success nor a final refusal, and returns its error.
 func (s *schedule) giveUp() *lease.Error {
 	s.call.GiveUp(s.client.now())
 	switch {
-	case s.best == nil: // the request was still waiting for the pacer
+	case s.best == nil: // no attempt has started, because the pacer was holding the request back
 		return notApplied("request not sent").err
 	case !s.call.InDoubt():
 	case s.call.Refused():

@@ -22,7 +22,7 @@ func (h *Held) seal(guard fence.Sealer, limit waitLimit) error {
 	}
 	sealed := false
 	defer func() {
-		if !sealed { // also if the guard panics
+		if !sealed { // release the lease unless the seal has succeeded, even if the guard panics
 			h.Close()
 		}
 	}()
@@ -38,14 +38,18 @@ func (h *Held) seal(guard fence.Sealer, limit waitLimit) error {
 	if sealed = err == nil && ctx.Err() == nil; sealed {
 		return nil
 	}
-	ended := ctx.Err() != nil // read before the cause, so that cause is not nil if ended is true
+	// Read Err before Cause. In the other order, the context could end in between, and ended would be true with a nil
+	// cause.
+	ended := ctx.Err() != nil
 	cause := context.Cause(&h.ctx)
 	sealedTooLate := err == nil
 	interrupted := ended && !errors.Is(cause, fence.ErrFenced)
 	if sealedTooLate || interrupted {
 		return cause
 	}
-	// A guard also rejects a live lease if its mark is above the cluster's tokens. Queueing again would not help.
+	// The seal has failed. Release the lease, which also shows whether it had already ended. Only then does the error
+	// make Hold queue again. A guard whose mark is above the cluster's tokens rejects even a live lease, and would reject
+	// the next lease too.
 	h.Close()
 	if h.gone.Load() {
 		return &lease.Error{Code: lease.CodeLeaseLost, Detail: "the lease ended during its seal: " + err.Error()}

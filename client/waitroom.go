@@ -9,8 +9,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// maxWaitsPerName is how many of a client's waits for one name or pool are at the cluster at once. Each costs a
-// connection and a write per second.
+// maxWaitsPerName limits how many of a client's acquires wait in the cluster's queue of one resource or pool. Each
+// costs a connection, and a write per second to keep it queued.
 const maxWaitsPerName = 32
 
 // waitRoom limits how many of the client's waiting acquires ("waits") are sent to the cluster at once. The others wait
@@ -20,7 +20,7 @@ type waitRoom struct {
 	capacity int // how many waits may be at the cluster, for all names together
 	admitted int
 	lines    map[lineKey]*line
-	eligible list.List // of *line: the lines whose first wait can be sent once a place is free, in that order
+	eligible list.List // of *line: the per-resource queues that may send another acquire, in round-robin order
 }
 
 // lineKey identifies the waits that compete for the same resources.
@@ -34,7 +34,7 @@ type line struct {
 	key      lineKey
 	admitted int
 	waiting  list.List     // of *ticket
-	eligible *list.Element // in waitRoom.eligible, or nil
+	eligible *list.Element // this line's element in waitRoom.eligible, or nil if it may not send another acquire
 }
 
 // ticket represents one waiting acquire in the waitRoom.
@@ -44,14 +44,14 @@ type ticket struct {
 	changed chan struct{} // signals a new status
 }
 
-// resize sets the number of places. Additional places are given out when a wait next enters or leaves.
+// resize sets how many acquires may wait at the cluster. A larger capacity takes effect at the next enter or leave.
 func (w *waitRoom) resize(capacity int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.capacity = capacity
 }
 
-// enter adds a wait to the end of its line. The caller must call leave.
+// enter adds a waiting acquire to the client's local queue for its resources. The caller must pass the ticket to leave.
 func (w *waitRoom) enter(r lease.AcquireRequest) *ticket {
 	key := lineKey{strings.Join(r.Resources(), "\n"), r.Limit}
 	w.mu.Lock()
@@ -67,9 +67,9 @@ func (w *waitRoom) enter(r lease.AcquireRequest) *ticket {
 	return t
 }
 
-// status reports whether t's acquire may be sent to wait in the cluster's queue. If waits for other resources have
-// taken all places, the first wait of a line instead tries an acquire without a wait every pollAfter, because its
-// resource may be free.
+// status reports whether t's acquire may join the cluster's queue. pollAfter is not zero if t is the oldest acquire for
+// its resource, but acquires for other resources have used up the capacity. Its resource may be free, so the caller
+// should then try to acquire it without a wait, once every pollAfter.
 func (w *waitRoom) status(t *ticket) (admitted bool, pollAfter time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -99,11 +99,13 @@ func (w *waitRoom) leave(t *ticket) {
 	case l.admitted == 0 && first == nil:
 		delete(w.lines, l.key)
 	case l.admitted == 0 && wasFirst:
-		first.Value.(*ticket).notify() // the first wait of the line must now poll
+		// No acquire for this resource is at the cluster now, so wake the oldest one to start polling.
+		first.Value.(*ticket).notify()
 	}
 }
 
-// update admits waits, from each line in turn, for as long as places are free. Call it after each change to l.
+// update lets locally queued acquires go to the cluster until the capacity is used up, taking one from each resource in
+// rotation. Call it after each change to l.
 func (w *waitRoom) update(l *line) {
 	w.updateEligible(l)
 	for w.admitted < w.capacity && w.eligible.Len() > 0 {
@@ -119,8 +121,8 @@ func (w *waitRoom) update(l *line) {
 }
 
 func (w *waitRoom) updateEligible(l *line) {
-	// A quarter of the places is reserved for lines that have no wait at the cluster yet. Otherwise a few long lines
-	// would leave all others to poll.
+	// A quarter of the capacity is reserved for resources that have no acquire waiting at the cluster yet. Otherwise a
+	// few contended resources would use it all, and the acquires for all others would have to poll.
 	mayGrow := l.admitted < maxWaitsPerName && 4*w.admitted < 3*w.capacity
 	switch wanted := l.waiting.Len() > 0 && (mayGrow || l.admitted == 0); {
 	case wanted && l.eligible == nil:

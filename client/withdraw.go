@@ -11,8 +11,9 @@ import (
 // withdrawTimeout limits how long the client tries to undo an acquire whose caller has left.
 const withdrawTimeout = 3 * time.Second
 
-// withdraw undoes an acquire that may have been applied. Repeating it without a wait removes it from the queue, or
-// reveals a grant to release. The result is the acquire's final error, which is outcome-unknown if withdraw failed.
+// withdraw undoes an acquire that may have been applied. It repeats the acquire with the same idempotency key and no
+// wait. If the acquire is queued, that removes it from the queue. If it was granted, the response has the lease, which
+// withdraw releases. The result is the acquire's final error, which is outcome-unknown if the withdrawal failed.
 func (c *Client) withdraw(ctx context.Context, r lease.AcquireRequest) error {
 	r.Wait = 0
 	got, err := c.sendAcquire(ctx, r, nil, true)
@@ -35,8 +36,8 @@ func (c *Client) withdrawBatched(ctx context.Context, q *batcher, b *batch, one 
 	return c.releaseWithdrawn(ctx, got.value.Lease, err)
 }
 
-// releaseWithdrawn releases the grant of a withdrawn acquire, unless the acquire failed with err. It returns the acquire's
-// final error.
+// releaseWithdrawn releases the grant of a withdrawn acquire, unless the acquire failed with err. It returns the
+// acquire's final error.
 func (c *Client) releaseWithdrawn(ctx context.Context, l lease.Lease, err error) error {
 	if err == nil {
 		err = c.Release(ctx, lease.ReleaseRequest{Resource: l.Resource, Token: l.Token})
@@ -54,8 +55,9 @@ func (c *Client) releaseWithdrawn(ctx context.Context, l lease.Lease, err error)
 	}
 }
 
-// withdrawByDeadline runs withdraw for an acquire without a wait whose ctx has ended, and returns its final error.
-// Such a caller may have no time to spare, so after the deadline of ctx, withdraw continues in the background.
+// withdrawByDeadline runs withdraw to undo a non-waiting acquire whose ctx has ended, and returns the acquire's final
+// error. It blocks only until the deadline of ctx, because the caller may have no time to spare. After that, withdraw
+// continues in the background.
 func withdrawByDeadline(ctx context.Context, withdraw func(context.Context) error) error {
 	done := make(chan error, 1)
 	go func() {

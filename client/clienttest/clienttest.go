@@ -70,7 +70,9 @@ func TakeOver(t testing.TB, c *client.Client, resource string) *client.Held {
 	t.Helper()
 	ctx := context.Background()
 	current, err := c.Get(ctx, resource)
-	if err == nil && current.LockDelay > 0 { // a revocation would keep the rival waiting
+	// Release a lease that has a lock delay. Revoking it would block the resource for that delay, and the rival could not
+	// acquire it.
+	if err == nil && current.LockDelay > 0 {
 		err = c.Release(ctx, lease.ReleaseRequest{Resource: resource, Token: current.Token})
 	}
 	if err == nil || errors.Is(err, lease.ErrNotHeld) {

@@ -25,8 +25,9 @@ func startNode(t testing.TB, floor lease.Token) (string, error) {
 	}
 	config := cluster.Config{
 		NodeID: nodeID, DataDir: dir, ClusterListener: peers, InitialCluster: nodeID + "=" + peers.Addr().String(),
-		TokenFloor:  floor,
-		RaftTimeout: cluster.MinRaftTimeout, // delays only the first election: a lone leader never steps down
+		TokenFloor: floor,
+		// The shortest timeout speeds up the first election. It is safe, because a lone leader never steps down.
+		RaftTimeout: cluster.MinRaftTimeout,
 	}
 	testhooks.SkipQuietPeriod(&config)
 	node, err := cluster.Open(context.Background(), config)

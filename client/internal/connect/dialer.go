@@ -21,7 +21,7 @@ const (
 	lookupGrace = 50 * time.Millisecond
 	// nextAddressDelay is how long one address is tried alone before the next one is tried too.
 	nextAddressDelay = 250 * time.Millisecond
-	// detourLife is how long a slot avoids an address that did not accept a connection.
+	// detourLife is how long an address that was slow to accept a connection is tried after its name's other addresses.
 	detourLife = 5 * time.Second
 )
 
@@ -30,7 +30,7 @@ const (
 //
 // Each address of a name has a slot, numbered from 0, which it keeps while other addresses come and go.
 type Dialer struct {
-	life     context.Context // ends background work
+	life     context.Context // background lookups stop when this context ends
 	resolved func()
 	lookup   LookupFunc
 	connect  ConnectFunc
@@ -47,15 +47,18 @@ type ConnectFunc func(ctx context.Context, network, address string) (net.Conn, e
 
 // host is what is known of a name.
 type host struct {
-	addresses []string       // by slot, from the last lookup that succeeded; replaced but never modified
-	detours   map[int]detour // by slot
+	// addresses are from the last successful lookup. An address's index is its "slot", which a connection pool uses to
+	// keep dialing the same address. The slice is replaced, but never modified.
+	addresses []string
+	detours   map[int]detour // temporary changes to the dialing order, by the index of the preferred address
 	running   *lookup        // nil if no lookup is running
 }
 
-// detour is a temporary change to the order in which a slot tries the addresses. It saves a burst of connections from
-// waiting for the same unresponsive address. It expires soon, because it makes two slots lead to one node.
+// detour temporarily moves unresponsive addresses to the end of a pool's dialing order, so that a burst of connections
+// does not wait for the same address. It expires soon, because meanwhile two pools lead to one node, and a failover
+// from one to the other gains nothing.
 type detour struct {
-	demoted []string // addresses that were slower to connect than a later address, and are now tried last
+	demoted []string // the addresses to try last, because a later address connected before them
 	ends    time.Time
 }
 
@@ -100,7 +103,8 @@ func (d *Dialer) Addresses(name string) []string {
 	return nil
 }
 
-// Dial connects to the host's address in the given slot, or to another address if the slot's does not accept.
+// Dial connects to one of the IP addresses of a host. slot is the index of the address to try first. If that address
+// does not accept the connection, Dial tries the others.
 func (d *Dialer) Dial(ctx context.Context, network, address string, slot int) (net.Conn, error) {
 	name, port, err := net.SplitHostPort(address)
 	var addresses []string
@@ -119,7 +123,8 @@ func (d *Dialer) Dial(ctx context.Context, network, address string, slot int) (n
 	return conn, err
 }
 
-// EndDetours makes every slot try its own address first again, because the substitute address may have failed.
+// EndDetours restores the original dialing order. Dial remembers which addresses were slow, and prefers others for a
+// few seconds. Call EndDetours after a request has failed, because the address that Dial preferred may have failed too.
 func (d *Dialer) EndDetours() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -155,8 +160,8 @@ func (d *Dialer) resolve(ctx context.Context, name string, slot int) ([]string, 
 	if h.addresses == nil {
 		return nil, cmp.Or[error](err, &net.DNSError{Err: "no addresses", Name: name})
 	}
-	// The other addresses are tried backwards, so that the next slot, which a failover uses, does not lead to the same
-	// node.
+	// Try the slot's own address first, and then the others in descending order. A failover uses the next higher slot, so
+	// falling back to that slot's address would make both attempts reach the same node.
 	next := slot%len(h.addresses) + 1
 	addresses := slices.Concat(h.addresses[next:], h.addresses[:next])
 	slices.Reverse(addresses)
@@ -204,8 +209,8 @@ func (d *Dialer) refresh(ctx context.Context, name string) (*host, *lookup) {
 	return h, query
 }
 
-// keepSlots orders the addresses that a lookup has found, without duplicates, so that the old addresses keep their
-// slots.
+// keepSlots removes duplicates from the addresses that a lookup has found, and orders them so that each address that is
+// also in old keeps its index, where possible.
 func keepSlots(old, found []string) []string {
 	var slots []string
 	for _, address := range found {

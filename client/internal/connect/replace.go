@@ -14,12 +14,12 @@ import (
 const (
 	// replaceGrace is how long a request waits for a new connection after [Pool.Suspect], before it uses an old one.
 	replaceGrace = 100 * time.Millisecond
-	// spareLife is how long a spare connection waits for a request.
+	// spareLife is how long a connection that was opened in advance is kept for a request to use.
 	spareLife = time.Second
 )
 
-// Suspect notes that the idle connections may lead to a failed node behind a TCP balancer. The next request
-// replaces them, but only if a new connection can be opened, and passes TLS.
+// Suspect marks the idle connections as unreliable, because a TCP load balancer may have sent them all to a failed
+// node. The next request closes them, but only if it can open a new connection and complete its TLS handshake.
 func (p *Pool) Suspect() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -53,8 +53,8 @@ func (p *Pool) replace(proceed chan struct{}) {
 	to := p.hop.Load()
 	conn, err := p.dialer.Dial(p.dialer.life, "tcp", to.address, p.slot)
 	if err == nil {
-		// A balancer may have picked a frozen node. If the TLS handshake is slow, allow another replacement to start,
-		// so that the balancer picks again.
+		// A load balancer may have sent this connection to a frozen node. If the TLS handshake is slow, let another
+		// replacement start, whose connection may reach a different node.
 		defer time.AfterFunc(replaceGrace, allowNext).Stop()
 		conn, err = p.verifyTLS(*to, conn)
 	}

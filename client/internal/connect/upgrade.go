@@ -51,9 +51,10 @@ func (p *Pool) upgrade(ctx context.Context, endpoint *url.URL, authorization str
 
 const protocolHeader = "Sec-Websocket-Protocol"
 
-// handshake is the connection that package websocket gets. That package writes its own handshake request, but net/http
-// gives up a connection only after it has sent the request itself. So handshake passes the request from websocket to
-// net/http, and from then on wraps the connection that net/http gives up.
+// handshake is a net.Conn that lets package websocket upgrade one of net/http's pooled connections. Package websocket
+// writes its upgrade request to a net.Conn, but net/http hands a connection over only if net/http has sent the upgrade
+// request. So handshake captures the request that websocket writes, and sends it through net/http. From then on, it
+// wraps the connection that net/http has handed over.
 type handshake struct {
 	net.Conn // nil until the node has accepted
 
@@ -83,7 +84,7 @@ func (h *handshake) Read(b []byte) (int, error) {
 
 func (h *handshake) SetDeadline(t time.Time) error {
 	if h.Conn == nil {
-		return nil // h.ctx limits the handshake
+		return nil // there is no connection yet, and h.ctx already limits the handshake
 	}
 	return h.Conn.SetDeadline(t)
 }
@@ -109,7 +110,7 @@ func (h *handshake) switchProtocols() error {
 	}
 	if _, switched := resp.Body.(io.Writer); !switched {
 		defer resp.Body.Close()
-		_, _ = io.CopyN(io.Discard, resp.Body, maxRefusal) // so that the connection is idle before the next request
+		_, _ = io.CopyN(io.Discard, resp.Body, maxRefusal) // drain the body, so that net/http can reuse the connection
 		return errRefused
 	}
 	head := bytes.NewBufferString("HTTP/1.1 101 Switching Protocols\r\n")

@@ -19,32 +19,35 @@ const (
 	// backoff after the first round.
 	MinBackoff = 25 * time.Millisecond
 	MaxBackoff = time.Second
-	// A call whose timeout is below shortTimeout waits less than the Retry-After (nodeRetryAfter) that nodes send
-	// during a failover.
+	// During a failover, nodes send a Retry-After of nodeRetryAfter. A call whose timeout is below shortTimeout cannot
+	// afford that delay, and retries sooner.
 	shortTimeout   = 4 * time.Second
 	nodeRetryAfter = time.Second
-	// briefRetryAfter caps the Retry-After that a waiting acquire or a release obeys, so that the waiter keeps its
-	// place and the release is tried again.
+	// briefRetryAfter caps the Retry-After that a waiting acquire or a release obeys. After a longer pause, the acquire
+	// could lose its position in the queue, and the release could run out of time for a retry.
 	briefRetryAfter = 4 * time.Second
 	// minNodes is how many nodes the cluster is assumed to have at least. Fewer endpoints than that may be load
 	// balancers.
 	minNodes = 3
 
-	// KeyGrace is how long a call continues after 401s while its key may yet be accepted.
+	// KeyGrace is how long a call keeps retrying after 401 responses, if its API key may still be accepted: by another
+	// node, or once the key's file has been replaced.
 	KeyGrace = 10 * time.Second
 )
 
-// RefreshInterval is how often a wait is repeated, because a frozen node looks like a long wait. Each refresh is a
-// write, so the interval grows with the number of waiters.
+// RefreshInterval is how often a waiting acquire is resent to its node. Without that, the client could not tell a
+// frozen node from a long wait. Each resend is a write, so the interval grows with the number of waiters.
 func RefreshInterval(waiters int) time.Duration {
 	return min(max(time.Duration(waiters)*5*time.Millisecond, time.Second), 30*time.Second)
 }
 
-// Call is the state of one call. Its driver calls Start whenever Due has come, and reports each attempt's result to
-// Settled or Failed. Unless the call is settled, the driver calls GiveUp when it is Over or its caller has left.
+// Call schedules the attempts of one API call, but sends nothing itself. The code that sends them calls Start whenever
+// the time Due has come. It reports a success or a final refusal to Settled, and any other result to Failed. If Settled
+// is never called, that code calls GiveUp once Over is true or the application has stopped waiting.
 type Call struct {
 	Request
-	// Waiters is the number of the client's waits at the cluster. The driver keeps it current.
+	// Waiters is how many of the client's acquires are waiting in the cluster's queues. The code that sends the attempts
+	// keeps it current.
 	Waiters int
 	// Due is when the next attempt starts, or Never.
 	Due time.Duration
@@ -54,19 +57,20 @@ type Call struct {
 	newest   Attempt
 	open     []Attempt
 	failOver bool // the next attempt goes to the next endpoint
-	avoided  bool // the call has failed over, and made other calls avoid the endpoint that it left
+	avoided  bool // the call has failed over, so the endpoint that finally responds becomes the preferred one
 	inDoubt  bool // an attempt that has ended may have been applied
-	refused  bool // the call ends with its latest failure, whatever other attempts do
+	refused  bool // the call has ended with its latest failure, without waiting for its open attempts
 
 	// The following fields are reset when a node confirms that the waiting acquire is queued.
 	since       time.Duration
 	failovers   int
 	refusals    int   // the number of Busy responses and 401s
 	refusers    []int // the endpoints that have sent a 401
-	oldKeyUntil int   // the number of the last attempt that began before the first 401
+	oldKeyUntil int   // attempts up to this number began before the first 401, and may have used an outdated API key
 	backoff     time.Duration
-	retryAfter  time.Duration // the longest Retry-After of this round
-	brief       bool          // some failure of this round had a Retry-After of at most briefRetryAfter
+	retryAfter  time.Duration // the longest Retry-After in the current pass over the endpoints
+	// brief is set if a failure in the current pass over the endpoints had a Retry-After of at most briefRetryAfter.
+	brief bool
 }
 
 // Begin returns a call whose first attempt is due.
@@ -108,21 +112,24 @@ func (c *Call) Start(now time.Duration) (Attempt, bool) {
 }
 
 func (c *Call) hedgeDelay(now time.Duration, h health) time.Duration {
-	// Hedge after at most an eighth of the timeout. That leaves time for several attempts, because a load balancer may
-	// pick the failed node more than once.
+	// Send a second, concurrent attempt after at most an eighth of the timeout. That leaves time for several attempts,
+	// which are needed because a load balancer may pick the failed node more than once.
 	delay := min(max(HedgeDelay, (now-c.since)/2), longHedgeDelay, c.share(8))
 	if c.reachedMajority() {
 		delay = min(longHedgeDelay, c.share(3))
 	}
 	latency := h.latency
-	if c.Kind == Renewal || c.Kind == Wait { // one slow response must not delay the failover of these kinds
+	if c.Kind == Renewal || c.Kind == Wait {
+		// Use the latency of a lasting slowdown instead of the recent peak. One slow response must not delay the failover
+		// of a renewal or a waiting acquire.
 		latency = h.sustained
 	}
 	return min(max(delay, c.Patience, min(2*latency, maxHedgeDelay)), c.share(2))
 }
 
-// reachedMajority reports whether every endpoint has been tried and most listed endpoints have an open attempt, so that
-// a healthy node has the call already. That does not follow for one or two endpoints, which may be load balancers.
+// reachedMajority reports whether every endpoint has been tried, and a majority of the configured endpoints have an
+// open attempt. Any majority of a working cluster includes a healthy node, so further attempts would gain little. It is
+// false with one or two configured endpoints, which may be load balancers.
 func (c *Call) reachedMajority() bool {
 	listed, reached := c.cluster.listed, 0
 	for endpoint := range listed {
@@ -133,7 +140,7 @@ func (c *Call) reachedMajority() bool {
 	return listed >= minNodes && c.failovers+1 >= c.cluster.size() && 2*reached > listed
 }
 
-// Settled ends the call with an attempt that succeeded or was Decided.
+// Settled ends the call, because attempt a has succeeded or has received a final refusal (the outcome Decided).
 func (c *Call) Settled(now time.Duration, a Attempt) {
 	if c.avoided {
 		c.cluster.Prefer(a.Endpoint)
@@ -144,7 +151,7 @@ func (c *Call) Settled(now time.Duration, a Attempt) {
 	c.cluster.refund()
 }
 
-// Failed records any other result of an attempt.
+// Failed records an attempt that got neither a success nor a final refusal, and schedules the next attempt, if any.
 func (c *Call) Failed(now time.Duration, a Attempt, f Failure) {
 	c.open = slices.DeleteFunc(c.open, func(other Attempt) bool { return other.Number == a.Number })
 	c.inDoubt = c.inDoubt || f.Outcome == Unknown || f.Outcome == Queued
@@ -171,7 +178,8 @@ func (c *Call) Failed(now time.Duration, a Attempt, f Failure) {
 		c.refreshIn(now, RefreshInterval(max(f.Position, c.Waiters)))
 	case f.Outcome == Queued:
 		c.refreshIn(now, MinBackoff)
-	case a.Number != c.newest.Number: // a newer attempt has already hedged this one
+	case a.Number != c.newest.Number:
+		// A newer attempt has already started, so the failure of this older attempt schedules no retry.
 	case (c.failovers+1)%c.cluster.size() != 0:
 		c.failOverIn(now, 0)
 	default:
@@ -190,8 +198,10 @@ func (c *Call) final(now time.Duration, o Outcome) bool {
 		// each node, because the limit on waiters is per node.
 		return !c.InDoubt() && (c.Kind != Wait || c.refusals >= max(c.cluster.size(), minNodes))
 	case KeyUnknown, KeyRefused:
-		triedAll := c.refusals > c.cluster.size() // every endpoint was tried with a key that was read after the first refusal
-		// If only a minority has refused the API key, the other nodes may be electing a leader.
+		// Whether every endpoint has had a try since the first 401, after which an API key's file is read again.
+		triedAll := c.refusals > c.cluster.size()
+		// If only a minority of the endpoints has refused the API key, keep trying. The others may accept the key, but be
+		// unable to respond while they elect a leader.
 		minority := 2*len(c.refusers) < c.cluster.size()
 		awaitsFile := o == KeyRefused && c.Kind == Wait && c.InDoubt()
 		inGrace := (minority || awaitsFile || c.mayBeQueued()) && now-c.since < KeyGrace
@@ -228,7 +238,8 @@ func (c *Call) pause(now time.Duration) time.Duration {
 // Over reports whether the call has failed.
 func (c *Call) Over() bool { return c.refused || len(c.open) == 0 && c.Due == Never }
 
-// Refused reports whether the call's error is its latest failure, even if it is InDoubt.
+// Refused reports whether the call has ended with its latest failure, without waiting for its open attempts. The caller
+// should return that failure's error, even if InDoubt is true.
 func (c *Call) Refused() bool { return c.refused }
 
 // InDoubt reports whether some attempt may have been applied, or may yet be.
@@ -237,8 +248,8 @@ func (c *Call) InDoubt() bool { return c.Kind != Read && (c.inDoubt || len(c.ope
 // Open returns the number of attempts that have not failed.
 func (c *Call) Open() int { return len(c.open) }
 
-// GiveUp ends a call that was not settled. Its retries and hedges are subtracted from the client's retry budget; see
-// fullBudget.
+// GiveUp ends a call that got no final response. Its attempts after the first are charged to the client's retry budget;
+// see fullBudget.
 func (c *Call) GiveUp(now time.Duration) { c.cluster.charge(now, c.failovers) }
 
 func (c *Call) throttled(h health) bool { return h.budget == 0 && (c.Kind == Read || c.Kind == Write) }
@@ -260,8 +271,9 @@ func (c *Call) failOverIn(now, d time.Duration) {
 	}
 }
 
-// refreshIn schedules a waiting acquire to be resent to the same node after d, and resets the counts of failures.
-// Unless the node is frozen, the previous attempt then returns Queued.
+// refreshIn schedules a waiting acquire to be resent to the same node after d, and resets the counts of failures. A
+// working node responds to the previous attempt with Queued when the new attempt arrives, so silence reveals a frozen
+// node.
 func (c *Call) refreshIn(now, d time.Duration) {
 	c.Due, c.failOver, c.brief, c.refusers = now+d, false, false, nil
 	c.since, c.failovers, c.refusals, c.oldKeyUntil, c.backoff, c.retryAfter = c.Due, 0, 0, 0, 0, 0

@@ -16,42 +16,48 @@ const Never time.Duration = math.MaxInt64
 const (
 	// slowResponse is the latency from which a response counts as slow.
 	slowResponse = 250 * time.Millisecond
-	// fullBudget is the client's retry budget: how many retries and hedges of failed calls it takes before those of
-	// reads and writes are throttled. Each settled call adds one back.
+	// fullBudget is the size of the client's retry budget. A call that fails takes one unit for each attempt after its
+	// first, and a call that gets a final response returns one unit. While the budget is empty, reads and ordinary writes
+	// are retried more slowly.
 	fullBudget = 10
 	// forgetAfter is how long after its last update the measured latency is forgotten, or the retry budget is refilled.
 	forgetAfter = 30 * time.Second
-	// probeInterval is how often a write is sent although the measured latency exceeds its deadline, to notice when the
-	// cluster is fast again.
+	// probeInterval applies while the client refuses writes because responses take longer than their deadlines allow.
+	// Once per interval, one such write is sent anyway, to find out whether the cluster is fast again.
 	probeInterval = 500 * time.Millisecond
-	// staleAfter is how long after the last write the measured latency can still make Admit refuse a write.
+	// staleAfter is how long after the last write the measured latency is trusted. After that, Admit no longer refuses a
+	// write because of a slowdown that may have ended.
 	staleAfter = 4 * time.Second
 )
 
-// Cluster is what the calls of one client have learned. It is safe for concurrent use.
+// Cluster holds what the calls of one client share: the preferred endpoint, the measured latency and the retry budget.
+// It is safe for concurrent use.
 type Cluster struct {
 	random func() float64
-	// listed is how many endpoints the user gave. They come first. The others are further addresses of their names,
-	// which may all be those of one load balancer.
+	// listed is how many endpoints the user has configured, which have the lowest numbers. Higher numbers are additional
+	// IP addresses of the same host names, and may all belong to one load balancer.
 	listed int
 
 	mu        sync.Mutex
 	endpoints int
 	preferred int
 	health    health
-	slowSince time.Duration // when responses became slow, or when recheck last reported true; Never if they are fast
+	// slowSince is when responses became slow, or Never if they are fast. recheck resets it to the current time, so that
+	// it also spaces out the early failovers during a long slowdown.
+	slowSince time.Duration
 	sampled   time.Duration // when the latency last changed
 	charged   time.Duration // when a call last failed
 	lastWrite time.Duration // when an attempt of a write last began
-	// lastProbe is when a write last began despite too short a deadline. It is reset once that write or a later call is
-	// settled.
+	// lastProbe is when the client last sent a write that would probably miss its deadline, to find out whether the
+	// cluster is fast again. It is reset once that write, or a later call, gets a final response.
 	lastProbe time.Duration
 }
 
 type health struct {
 	latency time.Duration // the recent peak of the latency, which decays with each response
-	// sustained is the latency of a cluster that stays slow. It is zero until a write that began after a slow response
-	// was slow too, which a single election does not cause.
+	// sustained is the latency during a lasting slowdown, and otherwise zero. A slowdown counts as lasting once a write
+	// that began after a slow response is slow too. A single leader election does not cause that, because it delays only
+	// the writes that are already in flight.
 	sustained time.Duration
 	budget    int
 }
@@ -134,9 +140,9 @@ func (c *Cluster) forget(now time.Duration) {
 	}
 }
 
-// wrote records the start of an attempt of a write. hopeless means that the write has less time left than the sustained
-// latency. Only such a write counts as a probe: another write may be slow because it is large, which says nothing about
-// a small write.
+// wrote records that an attempt of a write has begun. hopeless means that the write has less time left than responses
+// are taking. A hopeless write is a probe of whether the cluster is fast again, and postpones the next probe. Other
+// writes do not count as probes: they may be slow because they are large, which says nothing about a small write.
 func (c *Cluster) wrote(now time.Duration, hopeless bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -146,8 +152,9 @@ func (c *Cluster) wrote(now time.Duration, hopeless bool) {
 	}
 }
 
-// recheck reports whether the next call should hedge after the usual delay although the latency is high, because only
-// the preferred endpoint may be slow. It reports true once in each period of forgetAfter.
+// recheck reports whether the next call should ignore the high measured latency, and try another endpoint after the
+// usual short delay. That shows whether only the preferred endpoint is slow. During a slowdown, recheck reports true
+// once per forgetAfter.
 func (c *Cluster) recheck(now time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -158,7 +165,7 @@ func (c *Cluster) recheck(now time.Duration) bool {
 	return due
 }
 
-// sample records the duration of an attempt that settled its call.
+// sample updates the measured latency with an attempt that began at sent, and has just got a final response.
 func (c *Cluster) sample(now, sent time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -19,12 +19,14 @@ type Request struct {
 	Kind Kind
 	// Timeout is how long the caller waits, including any time in a resource's queue. It may be Never.
 	Timeout time.Duration
-	// RetryFor is how long attempts may start, once every endpoint has had an attempt. A client with only one time limit
-	// sets it to Timeout.
+	// RetryFor is how long after the call began a new attempt may start. Each endpoint gets one attempt even after that.
+	// A client library that has no separate setting for retries sets it to Timeout.
 	RetryFor time.Duration
-	// Patience, if set, is the longer hedge delay of a call whose duplicates have a cost.
+	// Patience, if set, is a longer time to wait for a response before the call is also sent to the next endpoint. It is
+	// for calls that are costly to execute twice.
 	Patience time.Duration
-	// Once forbids an attempt while another may be applied. Only administrative calls need it.
+	// Once forbids a new attempt while an earlier attempt may have been applied. It is for calls that are unsafe to
+	// repeat, such as some administrative calls.
 	Once bool
 }
 
@@ -33,20 +35,20 @@ type Outcome string
 
 // The outcomes. All but Unknown and Queued mean that the attempt changed nothing.
 const (
-	Decided     Outcome = "decided"     // the cluster's state refuses the call, which settles all of its attempts
-	Rejected    Outcome = "rejected"    // another attempt would be rejected too
-	Denied      Outcome = "denied"      // like Rejected, because the API key lacks a permission
-	KeyUnknown  Outcome = "key-unknown" // a 401, although another node may accept the key
-	KeyRefused  Outcome = "key-refused" // a 401 for a key from a file, which may since have been replaced
+	Decided     Outcome = "decided"     // a final refusal, such as lease-held, that covers earlier attempts too
+	Rejected    Outcome = "rejected"    // a refusal that a retry would not change, such as a bad request
+	Denied      Outcome = "denied"      // a 403: the API key lacks a permission, so a retry is useless
+	KeyUnknown  Outcome = "key-unknown" // a 401 from one node; another node may know the API key
+	KeyRefused  Outcome = "key-refused" // a 401 for an API key from a file, which may since have been replaced
 	Busy        Outcome = "busy"        // a limit of the node or of the cluster is reached
 	Unavailable Outcome = "unavailable" // another attempt may succeed
 	Unknown     Outcome = "unknown"     // the attempt may have been applied, or may yet be
-	Queued      Outcome = "queued"      // the wait keeps its place in the queue
+	Queued      Outcome = "queued"      // a waiting acquire is still in the queue, and must be resent
 )
 
 func (o Outcome) blamesKey() bool { return o == Denied || o == KeyUnknown || o == KeyRefused }
 
-// Failure is the result of an attempt that did not settle its call.
+// Failure is the result of an attempt that got neither a success nor a final refusal.
 type Failure struct {
 	Outcome    Outcome
 	RetryAfter time.Duration
@@ -58,8 +60,8 @@ type Attempt struct {
 	Number   int // from 1
 	Endpoint int
 	Sent     time.Duration
-	Retry    bool // the attempt follows a failure or silence, unlike a first attempt or a refresh
-	Hedge    bool // the attempt follows silence
+	Retry    bool // an earlier attempt failed or got no response; false when a queued acquire is routinely resent
+	Hedge    bool // the previous attempt has had no response yet, and stays open
 	// Reconnect asks for a new connection: behind a TCP balancer, the idle connections may all lead to a failed node.
 	Reconnect bool
 }
