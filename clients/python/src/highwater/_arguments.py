@@ -69,7 +69,8 @@ def text(field: str, value: str, limit: int) -> str:
 
 
 def name(field: str, value: str, limit: int = MAX_NAME) -> str:
-    # URL normalization would turn "a/../b" into a valid request for "b".
+    # Refuse empty and dot segments, because URL normalization, as in a proxy, would turn a request for "a/../b" into a
+    # valid request for "b".
     if {"", ".", ".."} & set(text(field, value, limit).split("/")):
         raise BadRequest(f"{field} must not have an empty, '.' or '..' segment: {value!r}; see name_segment")
     return value

@@ -219,7 +219,8 @@ class Client(_BaseClient):
         finally:
             if not hold.inherited and not sys.is_finalizing():
                 closing = hold.close()
-                # The garbage collector can end an abandoned block on the background thread, which must not wait.
+                # Wait for the release, except on the client's background thread, which would be waiting for itself.
+                # This code runs there if the garbage collector finalizes an abandoned block on that thread.
                 if not background.is_current_thread():
                     self._log_release(hold.resource, closing.result())
 
@@ -230,10 +231,11 @@ class Client(_BaseClient):
     ) -> bool:
         """Call `work` with a lease, unless the run has already succeeded. Return whether it was called.
 
-        Every host calls this with the same `run`, such as today's date. They take turns for up to `wait`, until `work`
-        returns on one of them, so it must raise unless it has completed and committed. That leaves the lease
-        `RESOURCE/.done/RUN` for 24 hours, as `highwater lock --once` does. If the success cannot be recorded, a warning
-        is logged, and another host may repeat the run. The other arguments and errors are those of `hold`.
+        Every host calls this with the same `run`, such as today's date. The hosts hold the lease one after another, for
+        up to `wait`, until `work` returns on one of them. `work` must therefore raise unless it has completed and
+        committed. The success is recorded for 24 hours as the lease `RESOURCE/.done/RUN`, as `highwater lock --once`
+        does. If the success cannot be recorded, a warning is logged, and another host may repeat the run. The other
+        arguments and errors are those of `hold`.
 
         Raises:
             LeaseHeld: The wait ran out, and no host has succeeded yet.
@@ -323,8 +325,9 @@ class AsyncClient(_BaseClient):
         loop, block, inside = asyncio.get_running_loop(), asyncio.timeout(None), False
 
         def cancel_block() -> None:
-            # Cancel the block by expiring a timeout, which keeps this cancellation distinct from any that comes from
-            # outside. The loss of an earlier grant, which the block never received, must not cancel the block.
+            # Cancel the block by making its asyncio.timeout expire, so that this cancellation can be told from one by
+            # the application. Do so only if the block's own lease is lost: an earlier grant of this hold can be lost
+            # before the block starts, and also calls this function.
             if inside and lease._cause and not block.expired():
                 block.reschedule(0)
 
@@ -412,7 +415,8 @@ class _Runtimes:
 def _disconnect(runtimes: dict[int, Runtime]) -> None:
     """Close the connections of a client that has been garbage collected.
 
-    A running block keeps its client alive. A lease that outlives its block opens a connection for each request.
+    No block is running then, because a running block keeps its client alive. A lease that is still kept for an open
+    transaction continues to work, and opens a new connection for each request.
     """
     if runtime := runtimes.get(os.getpid()):
         runtime.is_abandoned = True

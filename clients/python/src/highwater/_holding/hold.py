@@ -36,7 +36,8 @@ def finish(runtime: Runtime, lease: BaseLease) -> None:
     try:
         lease.check()
     except LeaseLost as error:
-        # The note goes into a new list, because the copies of an error share their list of notes.
+        # Add a note that says whether a fenced block has committed. Use a new list instead of add_note, because the
+        # error is a shallow copy that shares its notes with other copies.
         if lease._commit_note:
             error.__notes__ = [*getattr(error, "__notes__", ()), lease._commit_note]
         raise
@@ -60,13 +61,17 @@ class Hold[L: BaseLease]:
         cluster: Hashable, targets: Callable[[], list[object]], replacing: int | None = None,
         max_hold: float = math.inf,
     ) -> None:
-        """If `cluster` is None, the hold is a reservation, which never continues a lease kept by a transaction."""
+        """Prepare to acquire a lease or, if `cluster` is None, a reservation.
+
+        A reservation never reuses a lease that an earlier hold has left to a transaction that is still open.
+        """
         body = request.body or {}
         self._caller, self._own = Caller(), around_caller(request.name, body["holder"], targets)
         self._reserves = cluster is None
         self._has_min_hold = "min_hold_ms" in body
-        # A hold can continue the lease of an earlier hold with equal terms: the same cluster, name and pool size. A
-        # hold with min_hold has no terms, because a minimum hold must also keep the same holder out.
+        # If an earlier hold's lease is still kept for the caller's open transaction, this hold reuses that lease when
+        # their terms are equal: the same cluster, name and pool size. A hold with min_hold has no terms and never
+        # reuses a lease, because a minimum hold must also keep the same holder out.
         self._terms = None if self._has_min_hold or cluster is None else (cluster, request.name, body.get("limit"))
         self._replacing = replacing  # the token of the reservation that the current request ends
         self._reservation, self._max_hold = replacing, max_hold
@@ -97,10 +102,10 @@ class Hold[L: BaseLease]:
         return self._grant.resource if self._grant else self._request.name
 
     def acquire(self, failure: Exception | None = None) -> Job[L]:
-        """Get a lease.
+        """Start acquiring a lease on the background thread, and return the job to wait for.
 
-        `failure` is the error that kept the previous lease from reaching the holder, such as a failed seal. If that
-        lease had ended, this gets a new lease. Otherwise it raises `failure`.
+        To try again after a granted lease has failed before the block began, as in a failed seal, pass that error as
+        `failure`. If that lease had ended, the job acquires a new lease. Otherwise it raises `failure`.
         """
         return Job(self._acquire_or_explain(failure) if self._reservation else self._acquire(failure))
 
@@ -132,9 +137,10 @@ class Hold[L: BaseLease]:
         return Job(self._end(self._timeout if healthy else CLEANUP_TIMEOUT))
 
     async def _acquire_or_explain(self, failure: Exception | None) -> L:
-        """Acquire the lease, and raise BadRequest if the minimum hold of the job's own reservation prevents that.
+        """Acquire a lease that replaces a reservation.
 
-        LeaseHeld would tell the caller that another worker has the job.
+        If the reservation's own minimum hold blocks the resource, raise BadRequest. LeaseHeld would wrongly tell the
+        caller that another worker has the job.
         """
         try:
             return await self._acquire(failure)
@@ -175,8 +181,8 @@ class Hold[L: BaseLease]:
                 await end_shared(self._own)
             if not self._request.wait:
                 return await self._obtain()
-            # A job that replaces a reservation makes its first request without a ticket from places.py, because other
-            # waits for the reserved resource may already fill the process's limit on waits.
+            # An acquire that replaces a reservation bypasses the client's limit on waiting acquires, because acquires
+            # that wait for that very reservation may have filled the limit.
             if self._replacing and not failure:
                 with contextlib.suppress(LeaseHeld, LeaseLost):
                     return await self._try(self._left())
@@ -185,9 +191,10 @@ class Hold[L: BaseLease]:
                 return await self._wait_in_process(ticket) or await self._obtain()
 
     async def _wait_in_process(self, ticket: Ticket) -> L | None:
-        """Wait in this process until the ticket may join the cluster's queue, or the time is up, and return None.
+        """Wait until the process's limit on waiting acquires lets this acquire join the cluster's queue.
 
-        If the ticket has to poll the cluster meanwhile, and a poll is granted, return that lease.
+        Return None then, or when the time is up. Meanwhile, the ticket may say to try the acquire without a wait at
+        intervals. If such a try is granted, return the lease.
         """
         while not ticket.placed and self._left():
             if not ticket.polls:
@@ -208,9 +215,9 @@ class Hold[L: BaseLease]:
             try:
                 return await self._try(self._left())
             except (LeaseHeld, TooBusy) as error:
-                # Queue again after LeaseHeld if time is left: a node drops a waiter that it has not heard from, and
-                # reports that like a timeout. From then on, also retry after TooBusy, because the overload that got the
-                # waiter dropped can also refuse its return.
+                # LeaseHeld with time left means that a node has dropped the waiter because it was not resent in time,
+                # so queue again. After a drop, also retry TooBusy: an overload that refused the resends can refuse the
+                # new acquire too.
                 dropped |= isinstance(error, LeaseHeld)
                 if not dropped or self._left() < PAUSE:
                     raise
@@ -306,8 +313,9 @@ class Hold[L: BaseLease]:
             return None
         if self._task.cancel():
             await asyncio.wait([self._task])
-        # Withdraw an interrupted acquire by repeating it. With min_hold, a repeat that is granted only now would start
-        # a minimum hold in which nobody runs, so repeat only to remove a waiter, whose grant would do the same.
+        # Withdraw an interrupted acquire by repeating it and releasing any grant. With min_hold, the repeat could
+        # itself be granted, and start a minimum hold that a release does not end. So such an acquire is withdrawn only
+        # if it may be queued, where it would be granted later and start the minimum hold anyway.
         if self._key == "unanswered" and (self._task.cancelled() or self._runtime.closed):
             if self._has_min_hold and (self._replacing or not self._request.wait):
                 return None

@@ -34,9 +34,9 @@ class BaseLease(ABC):
         self._grant = grant
         self._pid = os.getpid()
         self._received = False  # whether the hold's block has started with this lease
-        self._late = False  # whether the listener has been told that this lease's renewal is late
+        self._late = False  # whether a late-renewal event has been sent for the current delay
         self._released = False
-        self._max_hold = self._limit = math.inf  # _limit is the time at which _max_hold runs out
+        self._max_hold = self._limit = math.inf  # max_hold in seconds, and the clock time at which it runs out
         self._cause: LeaseLost | None = None
         self._renewal_error: HighwaterError | None = None
         self._claims = Claims()
@@ -64,7 +64,8 @@ class BaseLease(ABC):
     def _loss(self) -> LeaseLost | None:
         """Return the cause of the loss, or None if the lease is not lost.
 
-        This reads the clock, because after a pause the holder may run before the background thread does.
+        This checks the deadline itself, because after the process was paused, the holder's code may run before the
+        background thread has noticed the expiry.
         """
         if os.getpid() != self._pid:
             return LeaseLost(f"the lease on {self.resource!r} belongs to the parent process")

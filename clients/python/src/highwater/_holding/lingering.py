@@ -21,9 +21,10 @@ POLL = 0.01
 
 
 class Lingering:
-    """A lease that is kept after its block has ended. Use it on the background thread.
+    """A lease that is still renewed after its block has ended, because a transaction that presented it is open.
 
-    A later hold with an equal `key` can continue the lease, unless the key is None.
+    Use it on the background thread. `key` describes the hold's cluster, name and pool size. A later hold with an equal
+    key can reuse the lease instead of acquiring, unless the key is None.
     """
 
     def __init__(
@@ -85,17 +86,20 @@ class Lingering:
                 del _by_name[self._pid, name]
 
     def is_held_for(self, runtime: Runtime) -> bool:
-        """Report whether the lease is still held, and the client of `runtime` may continue it.
+        """Report whether this lease is still held, and a new hold by the client of `runtime` may reuse it.
 
-        Another client is a competitor, unless the lease's own client is closed or garbage collected. That happens when
-        each call creates its own client.
+        A different client may reuse the lease only if the lease's own client is closed or garbage collected, as when
+        the application creates a client for each call. Otherwise it must compete for the resource.
         """
         lease, own = self.lease, self._runtime
         is_held = not self._task and not lease._has_run_out() and (not lease._cause or own.closed)
         return is_held and (runtime is own or own.closed or own.is_abandoned)
 
     def encloses(self, holder: str, targets: Callable[[], list[object]]) -> bool:
-        """Report whether the calling thread is inside a transaction that keeps the lease. See `around_caller`."""
+        """Report whether the calling thread is inside an open transaction that has presented this lease.
+
+        Except in a test's transaction, `holder` must also be the lease's holder. See `around_caller` for `targets`.
+        """
         def is_inside(transaction: Transaction) -> bool:
             if (known := transaction.is_current()) is not None:
                 return known
@@ -140,17 +144,19 @@ def report_losses(runtime: Runtime, lease: BaseLease, transactions: list[Transac
 def around_caller(name: str, holder: str, targets: Callable[[], list[object]]) -> list[Lingering]:
     """Return the leases on `name` that outlive their blocks because the caller's own transaction is still open.
 
-    Call this on the caller's thread. Django knows the caller's transaction. Otherwise `targets` identifies it, by
-    returning the connections and sessions that the caller seals through. Without either, only the caller that held the
-    lease matches, and a fenced block later checks that it is in the transaction.
+    Call this on the caller's thread. The caller's transaction is recognized in one of three ways. With Django, the
+    framework knows it. Otherwise `targets` returns the connections and sessions that the caller passed as `seal`. If
+    there are none, the caller must be the task or thread that held the lease, and a fenced block later checks that it
+    runs in that transaction.
     """
     return [each for each in list(_by_name.get((os.getpid(), name), ())) if each.encloses(holder, targets)]
 
 
 async def settle(name: str, runtime: Runtime, key: Hashable = None, own: Collection[Lingering] = ()) -> Lease | None:
-    """Release each lease on `name` that was kept for open transactions, if those have ended.
+    """Before a new hold on `name`, deal with the leases that earlier holds have left to open transactions.
 
-    If a lease in `own` has an equal `key` and is still held, return it for the caller to continue.
+    Release those whose transactions have ended. `own` has the leases that the caller's own transaction keeps. If one of
+    them was acquired on the terms in `key` and is still held, return it for the new hold to reuse.
     """
     for each in list(_by_name.get((os.getpid(), name), ())):
         # Skip a lease that was removed while this loop awaited another lease's release.
@@ -166,7 +172,10 @@ async def settle(name: str, runtime: Runtime, key: Hashable = None, own: Collect
 
 
 async def end_shared(own: Collection[Lingering]) -> None:
-    """Release the leases that only a test's transaction keeps, because a reservation cannot continue them."""
+    """Release the leases in `own` that are kept only because a test's enclosing transaction is still open.
+
+    Call this before a reservation, which cannot reuse such a lease and would be blocked by it.
+    """
     for each in own:
         is_kept = each in _by_name.get((os.getpid(), each.lease.resource), ())
         if is_kept and all(transaction.is_shared for transaction in each.lease._claims.open()):

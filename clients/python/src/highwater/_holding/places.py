@@ -41,10 +41,10 @@ class Ticket:
 
     @property
     def polls(self) -> bool:
-        """Whether the wait must poll the cluster without queueing.
+        """Whether this acquire should be tried without a wait at intervals, instead of waiting in this process.
 
-        The first wait for a resource polls while waits for other resources fill the process's limit, because its
-        resource may be free.
+        That applies to the oldest acquire for a resource while acquires for other resources fill the process's limit on
+        waiting acquires. It cannot join the cluster's queue, but its resource may be free.
         """
         return not self._line.placed and next(iter(self._line.waiting)) is self
 
@@ -70,7 +70,8 @@ class Places:
     def __init__(self) -> None:
         self._taken = 0
         self._lines: dict[Hashable, _Line] = {}
-        # The lines whose first wait may queue at the cluster as soon as the process is below its limit on waits.
+        # The per-resource queues whose oldest acquire may join the cluster's queue as soon as the limit on waiting
+        # acquires allows, in round-robin order.
         self._ready: OrderedDict[_Line, None] = OrderedDict()
 
     def poll_interval(self) -> float:
@@ -110,8 +111,9 @@ class Places:
             self._mark(line)
 
     def _mark(self, line: _Line) -> None:
-        # A quarter of the limit on waits is kept for resources that have no wait at the cluster yet. Otherwise the
-        # waits for a few resources would force all others to poll.
+        # A quarter of the limit on waiting acquires is reserved for resources that have no acquire queued at the
+        # cluster yet. Otherwise a few contended resources would use it all, and the acquires for all others would have
+        # to poll.
         may_grow = line.placed < PER_NAME and self._taken < 0.75 * _capacity()
         if line.waiting and (may_grow or not line.placed):
             self._ready[line] = None

@@ -15,7 +15,7 @@ from .lease import MARGIN, BaseLease
 TICK = 0.05  # seconds between readings of the clock, which is polled because a sleep does not count system suspend
 DUE = 3 / 4  # a lease is renewed when this much of its TTL is left
 NEARLY_DUE = 7 / 8  # a lease with this much of its TTL left is renewed early if it can share a request
-LATE = 1 / 2  # the listener is told of a late renewal when this much of the TTL is left
+LATE = 1 / 2  # the listener gets a late-renewal event when this much of the TTL is left
 
 
 class Renewer:
@@ -77,7 +77,8 @@ class Renewer:
     def _tick(self) -> None:
         self._review()
         ready = [lease for lease in self._candidates() if lease not in self._renewing]
-        # While responses are slow, leases fall due at scattered times. A short delay keeps their batches large.
+        # While earlier renewals are in progress, wait briefly before sending more. Slow responses spread the leases'
+        # due times out, so without the delay, batches would become small and numerous.
         idle = now() - self._last_sent if self._renewing else math.inf
         if any(lease._grant.left() <= DUE and idle >= _usable(lease._grant) / 16 for lease in ready):
             self._last_sent = now()
@@ -91,7 +92,8 @@ class Renewer:
 
     async def _renew(self, leases: list[BaseLease]) -> None:
         grants = [lease._grant for lease in leases]
-        # Retry the renewal for as long as it can still save a lease, but no longer than the shortest TTL allows.
+        # Retry until the last lease of the batch would be lost. Cap that by the batch's shortest TTL, so that a slow
+        # batch does not keep a short lease from its next renewal.
         pace = min((DUE - MARGIN) * min(grant.ttl for grant in grants), MAX_ATTEMPT)
         timeout = min(max(TICK, *map(_usable, grants)), pace)
         try:

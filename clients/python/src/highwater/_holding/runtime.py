@@ -30,7 +30,10 @@ class Runtime:
 
     @contextmanager
     def call(self, cleanup: Cleanup | None = None) -> Iterator[None]:
-        """Run a block that `close` interrupts with ClientClosed. `close` then awaits `cleanup`."""
+        """Register the enclosed code as a call in progress, so that closing the client cancels it.
+
+        The call then raises ClientClosed, and `close` awaits `cleanup`.
+        """
         task = asyncio.current_task()
         assert task
         self._calls[task] = cleanup

@@ -13,7 +13,8 @@ from .._errors import ClientClosed, HighwaterError, Unavailable
 from .._system import background
 from .._system.native import now
 
-# The shortest time limit of a seal, in seconds. A guard takes 2 s to evict, and 3 s to report that it is busy.
+# The shortest time limit of a seal, in seconds. It must outlast a guard's own delays: 2 s before it evicts a stalled
+# holder, and 3 s before it reports that it is busy.
 SHORTEST = 5.0
 LONGEST = 60.0
 # The seconds that a cancelled seal's driver gets to cancel its statement, which keeps the connection usable.
@@ -104,9 +105,10 @@ class Attempt:
 
 
 def _running() -> Attempt | None:
-    """Return the current attempt, or None if there is none or it has finished without being aborted.
+    """Return the seal attempt that the calling code belongs to, or None outside a seal.
 
-    A task that a seal has started inherits the seal's context, and can outlive the seal.
+    The result is also None once the attempt has finished without being aborted. A task that the seal has started
+    inherits the context variable, and can still call this afterwards.
     """
     attempt = _current.get()
     return attempt if attempt and attempt._end != {"error": None} else None
@@ -145,6 +147,9 @@ def is_empty_block() -> bool:
 
 
 def dropped_work() -> None:
-    """Prevent a retry of the running seal, which would hide that it has rolled back the application's transaction."""
+    """Record that the running seal has rolled back the application's transaction, and so must not be retried.
+
+    A successful retry would hide the loss of the application's work.
+    """
     if attempt := _running():
         attempt.is_final = True

@@ -27,16 +27,19 @@ _LOSSES = {
 class Transaction:
     """A database transaction that has presented a lease.
 
-    `poll` returns the transaction's fate. It runs on any thread, so it must not use the connection's socket.
+    `poll` returns the transaction's outcome, or "" while it is open. It runs on any thread, so it must not use the
+    connection's socket.
     """
 
     database: object = None  # the database's identity, as its guard reports it
-    # Distinguishes the transaction from the next one on its connection, if polling can miss the gap between the two.
+    # Identifies the transaction, as PostgreSQL's transaction ID does. A poll can miss the moment between two
+    # transactions on one connection, so a later fenced block compares IDs to see whether it is in the same one.
     id: object = None
     wrote = False  # whether a fenced block has finished in the transaction
-    # Whether this is a test's transaction, which spans requests that each believe that they have committed.
+    # Whether this is a transaction that a test wraps around the code under test. That code's own commits do not end it,
+    # so several holds can share it.
     is_shared = False
-    needs_timer = False  # whether the transaction can end without an intercepted call, and so must be polled
+    needs_timer = False  # whether the driver can end the transaction unnoticed, so that a timer must poll it
     ended_by: Caller | None = None
 
     def __init__(self, connection: object, poll: Callable[[], Fate] = lambda: "", wait: Wait = Job.result) -> None:
@@ -45,7 +48,8 @@ class Transaction:
         # Reports whether the caller is inside the transaction, or returns None if that is unknown.
         self.is_current: Callable[[], bool | None] = lambda: None
         self.on_end: dict[object, Callable[[], object]] = {}
-        # A callback for each lease that outlives its hold for this transaction. Each starts its lease's release.
+        # A callback for each lease that is kept past its hold because this transaction is open. When the transaction
+        # ends, each callback starts the release of its lease.
         self.kept: set[Callable[[], asyncio.Task[None] | None]] = set()
         # The transaction's outcome, under the key "fate". The first thread to set the key decides the outcome.
         self._fate: dict[str, Fate] = {}
@@ -96,9 +100,10 @@ class Transaction:
         )
 
     def ends_with(self, owner: Any, **fates: Fate) -> Transaction:
-        """Intercept the methods of `owner` that end the transaction.
+        """Patch the methods of `owner`, a connection or session, so that this object notices the transaction's end.
 
-        Each keyword names a method and gives the resulting fate, which is empty if the method does not always end it.
+        Each keyword names a method, and gives the transaction's outcome after a call of that method. An empty outcome
+        means that the method does not always end the transaction.
         """
         for name, fate in fates.items():
             attributes = vars(owner)
@@ -107,7 +112,10 @@ class Transaction:
         return self
 
     def intercepted(self, method: Callable[..., Any], fate: Fate) -> Callable[..., Any]:
-        """Wrap a method so that, if it ends the transaction, it waits for the releases that were postponed for it."""
+        """Wrap a driver's method, such as commit, that can end the transaction.
+
+        If it does, the wrapper waits for the release of the leases that were kept for the transaction.
+        """
         @contextmanager
         def ending() -> Iterator[None]:
             # Record a close without a commit now: after the method has run, it would look like a rollback.
@@ -138,7 +146,10 @@ def _restore(attributes: dict[str, Any], name: str, previous: object) -> None:
 
 @dataclass
 class Claims:
-    """Records where a token has been presented. A hold that continues an earlier hold's lease shares its claims."""
+    """The transactions, databases and connections in which one lease's token has been presented.
+
+    A hold that reuses an earlier hold's lease shares this object with it.
+    """
 
     # The transactions that presented the token and are still open, or whose lost writes have not been reported.
     transactions: list[Transaction] = field(default_factory=list)

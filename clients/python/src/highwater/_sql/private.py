@@ -76,9 +76,10 @@ def ending_methods(connection: Any) -> list[str]:
 
 
 def on_checkin(pooled: Any, callback: Callable[[Any], None]) -> None:
-    """Call back once with the DB-API connection, after its pool has rolled it back and before anybody else gets it.
+    """Call `callback` once with the DB-API connection, when SQLAlchemy's pool takes the connection back.
 
-    SQLAlchemy resets an isolation level in this way. A listener would change the application's pool.
+    The call comes after the pool's rollback, and before the connection is reused. SQLAlchemy uses the same private hook
+    to reset an isolation level. A public event listener would have to be added to the application's whole pool.
     """
     if record := _reader("_connection_record")(pooled):  # a detached connection has no record
         callbacks = _reader("finalize_callback")(record)
@@ -97,7 +98,8 @@ def table_binds(session: Any) -> list[Any]:
 
 @contextmanager
 def as_if_flushing(session: Any) -> Iterator[None]:
-    flushing, session._flushing = is_flushing(session), True  # SQLAlchemy's recipe for routing sessions tests this flag
+    # Set the flag that SQLAlchemy's documented get_bind recipe tests to route a statement to the primary.
+    flushing, session._flushing = is_flushing(session), True
     try:
         yield
     finally:

@@ -41,13 +41,16 @@ async def may_be_pending(block: Block, guard: Guard, failure: BaseException) -> 
     driver, code = guard.origin.driver, drivers.code(failure)
     if drivers.is_disconnected(driver, failure) or drivers.was_closed(driver) or is_idle(driver):
         return False
-    # On PostgreSQL, a server's error aborts the transaction. If the application owns it, the application must end it.
+    # On PostgreSQL, an error from the server aborts the transaction, so its changes can never commit. If the
+    # application began that transaction, leave the connection open for the application to roll back.
     if isinstance(guard, PostgreSQL):
         return not (code and guard.origin.joined)
     if code != "1305" and "no such savepoint" not in str(failure):
         return True
-    # The savepoint ended with its transaction, but the block may have begun another.
-    if block.committed_inside:  # the block's error promises no rollback, and the application ends the new transaction
+    # The rollback failed because the savepoint is gone, so its transaction has ended. The block may have begun another
+    # transaction since, and made changes in it.
+    if block.committed_inside:
+        # The block's error already says that writes may be committed, and the application will end the new transaction.
         return False
     with suppress(Exception):  # an ORM can refuse statements until the application has rolled back
         return not isinstance(guard, MySQL) or await has_begun(guard.query)

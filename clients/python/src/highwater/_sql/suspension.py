@@ -1,4 +1,8 @@
-"""Lets a test write without tokens. Each step either needs the privileges of the guard's owner, or grants nothing."""
+"""Suspends a guard, so that a test can write without tokens.
+
+This is no way around a guard in production: each statement either needs the privileges of the guard's owner, or gives
+no extra access.
+"""
 
 from collections.abc import Callable
 from typing import Any

@@ -22,7 +22,7 @@ class ClientEvent:
     """A sign of trouble, which the client passes to its `listener`. Later versions may add kinds.
 
     - retry: another attempt starts, because one has failed or is slow.
-    - failover: a call was settled by another endpoint than its first.
+    - failover: a call got its final response from another endpoint than the first that it tried.
     - late-renewal: a lease has only half of its TTL left.
     - loss: a lease has expired, or was revoked or fenced, while its block ran or its transaction was open.
     """
@@ -83,13 +83,15 @@ class Events:
     def report(self, level: int, message: str) -> None:
         """Log a message from any thread.
 
-        The background thread leaves the logging to another thread, because a handler can block, and its lock may be
-        patched.
+        The background thread, which renews leases, never logs itself. A logging handler can block, and gevent or
+        eventlet may have replaced its lock with one that does not work across threads.
         """
         self._reports.append((level, message))
         if not background.is_current_thread():
             self.log_reports()
-        elif not greenlets.library():  # with greenlets, the client's next call logs the message
+        elif not greenlets.library():
+            # Log on a new thread. Under gevent or eventlet that is unsafe, so the client's next call logs the message
+            # instead.
             with contextlib.suppress(RuntimeError):  # raised if no thread can start now
                 native.start_thread(self.log_reports)
 
@@ -105,7 +107,8 @@ class Events:
 
     def _deliver(self, listener: Listener) -> None:
         while True:
-            # Create no object under the lock: the garbage collector could run code that awaits the background thread.
+            # Allocate nothing while holding the lock. An allocation can start the garbage collector, whose finalizers
+            # may wait for the background thread, which may be waiting for this lock.
             with self._lock:
                 if not self._queue:
                     self._delivering = False

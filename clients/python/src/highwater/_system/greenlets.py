@@ -25,7 +25,8 @@ class _Dispatcher:
         self.waiters = 0
         self._pid = os.getpid()
         self._reader, self._writer = socket.socketpair()
-        # Time out in case a wake-up is lost: this greenlet's copy in a forked child can read the byte before it stops.
+        # Time out in case a wake-up is lost. A forked child shares this socket, and its copy of this greenlet can read
+        # the parent's wake-up byte before it notices the fork and exits.
         self._reader.settimeout(1)
         self._writer.setblocking(False)
         self._ready: deque[Any] = deque()

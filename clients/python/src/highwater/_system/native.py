@@ -42,7 +42,10 @@ def start_thread(function: Callable[[], object]) -> None:
 
 
 def selector() -> selectors.BaseSelector:
-    """Return a selector that uses poll. A forked child would share an epoll instance, and unregister our sockets."""
+    """Return a selector that uses poll instead of epoll.
+
+    A forked child shares its parent's epoll instance, so its cleanup would unregister the parent's sockets.
+    """
     if not hasattr(_select, "poll"):
         return selectors.SelectSelector()
 

@@ -19,15 +19,19 @@ from .pacer import Pacer
 from .policy import MIN_DELAY, Plan, Schedule, refresh_interval
 from .pool import Pool
 
-PLACES = 32  # the most calls in progress per lane, which is a queue for one kind of call
-# The most calls per lane while the cluster is slow. A slow disk commits many writes in the same time as a few.
+PLACES = 32  # the most calls of one kind, such as waiting acquires, that are in progress at once
+# The limit on concurrent calls of one kind while the cluster is slow. It is higher, because a slow disk commits many
+# writes in the same time as a few.
 PLACES_WHILE_SLOW = 128
-# The seconds for which a waiting acquire counts toward its lane's limit, which spreads out a burst of waits.
+# The seconds for which a waiting acquire counts toward the limit on concurrent calls. It stops counting although it
+# still waits, so the limit only slows down a burst of new waits.
 WAIT_SLOT = 0.2
 MAX_ATTEMPT = 16.0  # an attempt's time limit in seconds; longer than a node takes to report an unknown outcome
 MAX_WAIT_ATTEMPT = 75.0  # the time limit of a waiting acquire's attempt; longer than a node keeps it open
 MAX_OPEN_WAITING = 4  # the most attempts that one waiting acquire has open at once
-MAX_LINGERING = 128  # the most attempts that stay open after their waits were granted, at nodes that do not respond
+# The most redundant attempts that are left open after another attempt of the same acquire was granted. They pile up at
+# a node that does not respond.
+MAX_LINGERING = 128
 REFRESH_GRACE = 5.0
 
 
@@ -37,9 +41,11 @@ class Sender(Protocol):
     async def send[T](
         self, request: Request[T], timeout: float, polling: bool = False, on_start: Callable[[], None] | None = None,
     ) -> T:
-        """Send a request, retry it until the cluster decides or its wait plus `timeout` is up, and return the result.
+        """Send a request with retries, and return the result.
 
-        Calls that are `polling` queue apart from others. `on_start` is called before the first attempt, if any.
+        The retries end at a success or a final refusal, or when the request's wait plus `timeout` is up. `polling`
+        marks an acquire that is repeated at intervals instead of queueing, and gives it a separate limit on concurrent
+        calls. `on_start` is called just before the first attempt.
         """
 
     async def close(self) -> None: ...
@@ -103,10 +109,10 @@ class Cluster:
         return self.routes[plan.endpoint % len(self.routes)]
 
     def _lane(self, request: Request[Any]) -> Lane:
-        """Return the lane, or queue, that limits how many requests of this kind are in progress.
+        """Return the Lane that limits how many requests of this kind are in progress.
 
-        Renewals and releases need no limit, because batching keeps them few. A withdrawal repeats an acquire, so it is
-        not batched, and has a limited lane of its own.
+        Renewals and releases need no limit, because batching keeps them few. Withdrawing an acquire means repeating it,
+        which cannot be batched, so withdrawals have a limit of their own.
         """
         if request.kind in ("renewal", "release"):
             return self._withdrawals if request.key else self._unpaced
@@ -122,7 +128,10 @@ class Cluster:
         await asyncio.gather(*(pool.close() for pool in self.endpoints))
 
     def linger(self, attempt: Attempt[Any]) -> None:
-        """Keep another attempt of a granted acquire open, because a node abandons a grant if its waiter disconnects."""
+        """Leave a redundant attempt open after another attempt of the same acquire was granted.
+
+        Closing it could lose the lease, because a node releases the grant of a waiter that disconnects.
+        """
         self._lingering[attempt] = asyncio.get_running_loop().call_later(MAX_WAIT_ATTEMPT, self.drop, attempt)
         if len(self._lingering) > MAX_LINGERING:
             self.drop(next(iter(self._lingering)))
@@ -158,7 +167,7 @@ class _Call[T]:
     ) -> None:
         self.on_start = on_start
         self.started = False
-        self.has_turn = False  # whether the pacer has allowed the next attempt of this waiting acquire
+        self.has_turn = False  # whether the Pacer, which staggers waiting acquires, has let the next attempt start
         self.cluster = cluster
         self.lane = lane
         self.request = request
@@ -169,7 +178,7 @@ class _Call[T]:
         self.open: dict[Attempt[T], Plan] = {}  # oldest first
         self.done: list[Attempt[T]] = []  # open attempts whose results are ready
         self.woken: asyncio.Future[None] | None = None
-        self.position = 0  # the position in the resource's queue, or 0 before the first wait-again response
+        self.position = 0  # the position in the resource's queue, or 0 until a node has confirmed that it is queued
         self.latest: HighwaterError | None = None
         self.best: HighwaterError | None = None  # the most informative error
 
@@ -197,7 +206,7 @@ class _Call[T]:
         return result
 
     async def settle(self) -> tuple[Plan, T | Failure]:
-        """Return the attempt that succeeded or was decided, and its result."""
+        """Run attempts until one succeeds or gets a final refusal, and return that attempt and its result."""
         while not self.schedule.over and (self.done or now() < self.end):
             self.schedule.waiters = self.cluster.waits
             if self.done:
@@ -221,9 +230,9 @@ class _Call[T]:
         raise self.explain()
 
     def lacks_files(self) -> bool:
-        """Report whether a hedge must wait, to leave file descriptors for renewals.
+        """Report whether a further concurrent attempt must wait, to leave file descriptors for renewals.
 
-        Renewals and waiting acquires are exempt. The latter have their own share of the descriptors.
+        Renewals never wait. Neither do waiting acquires, whose descriptors are limited separately.
         """
         limited = bool(self.open) and self.request.kind not in ("renewal", "wait")
         return limited and self.lane.attempts >= 3 * self.cluster.max_places
@@ -262,10 +271,9 @@ class _Call[T]:
     def max_wait(self, plan: Plan) -> float:
         """Return the longest wait, in seconds, that an attempt may ask the node for.
 
-        Each attempt resets the waiter's deadline. If a refresh is certain to follow, the deadline is soon after that
-        refresh.
-
-        A frozen process stays connected, so it would otherwise be granted the lease and block the queue for a TTL.
+        Each attempt resets the waiter's deadline at the node. If the client is certain to resend the acquire, the wait
+        is short, and ends soon after that resend is due. The node then drops the waiter of a frozen process, which
+        keeps its connection open and would otherwise be granted the lease and block the queue for a TTL.
         """
         if plan.number > 1 and not self.position:
             return MAX_WAIT
@@ -283,7 +291,7 @@ class _Call[T]:
         self.schedule.failed(now(), plan, failure)
 
     def explain(self) -> HighwaterError:
-        """Return the error of a call that no attempt has settled."""
+        """Return the error to raise for a call that ended without a success or a final refusal."""
         if self.schedule.refused and self.latest:
             return self.latest
         best = self.best or Unavailable(f"no response in time from {', '.join(e.base for e in self.cluster.endpoints)}")

@@ -5,11 +5,16 @@ from collections.abc import Callable
 from typing import Self
 
 SLOW_RESPONSE = 0.25  # the latency from which a response counts as slow
-FULL_BUDGET = 10  # the retry budget: how many retries and hedges of failed calls are allowed before throttling
+# The size of the client's retry budget. A call that fails takes one unit for each attempt after its first, and a call
+# that gets a final response returns one unit. While the budget is empty, reads and ordinary writes are retried more
+# slowly.
+FULL_BUDGET = 10
 MEMORY = 30.0  # the seconds for which the measured latency and the used retry budget are kept without an update
 # The seconds between writes that are sent although they will probably time out, to notice a recovery.
 PROBE_INTERVAL = 0.5
-STALE_AFTER = 4.0  # the seconds for which an idle client still refuses writes because its last response was slow
+# For how many seconds after the last write the measured latency is trusted. After that, the client no longer refuses a
+# write because of a slowdown that may have ended.
+STALE_AFTER = 4.0
 
 
 class Health:
@@ -26,15 +31,16 @@ class Health:
         self.random = random
         self.preferred = 0  # the endpoint at which calls begin
         self.latency = 0.0  # a recent peak of the response time
-        # The latency of a lasting slowdown. It is zero until a write that began after a slow response was slow too,
-        # which an election does not cause.
+        # The latency during a lasting slowdown, and otherwise zero. A slowdown counts as lasting once a write that
+        # began after a slow response is slow too. A leader election does not cause that, because it delays only the
+        # writes that are already in flight.
         self.sustained = 0.0
         self.budget = FULL_BUDGET
         self._last_write = 0.0  # when an attempt of a write last began
-        # When a write with less time left than `sustained` last began, to probe for a recovery. It is reset once that
-        # write or a later call is settled.
+        # When the client last sent a write that would probably miss its deadline, to find out whether the cluster is
+        # fast again. It is reset once that write, or a later call, gets a final response.
         self._last_probe = -math.inf
-        self._slow_since = math.inf  # when the current run of slow responses began or was rechecked
+        self._slow_since = math.inf  # when responses became slow, or when `recheck` last returned True
         self._sampled = 0.0
         self._charged = 0.0
 
@@ -66,23 +72,27 @@ class Health:
         return left >= self.sustained or now - self._last_probe >= PROBE_INTERVAL
 
     def wrote(self, now: float, hopeless: bool) -> None:
-        """Record that an attempt of a write begins. It is `hopeless` if it has less time left than responses take.
+        """Record that an attempt of a write begins.
 
-        Only a hopeless write counts as a probe for a recovery, because any other write may be slow just because it is
-        large.
+        `hopeless` means that the write has less time left than responses are taking. Such a write is sent only as a
+        probe of whether the cluster is fast again, and postpones the next probe. Other writes do not count as probes,
+        because they may be slow just because they are large.
         """
         self._last_write = now
         if hopeless:
             self._last_probe = now
 
     def recheck(self, now: float) -> bool:
-        """Report whether one call should hedge early despite the high latency, in case only its endpoint is slow."""
+        """Report whether the next call should ignore the high latency, and try another endpoint early.
+
+        That shows whether only the preferred endpoint is slow. During a slowdown, this is true once per MEMORY.
+        """
         if due := now >= self._slow_since + MEMORY:
             self._slow_since = now
         return due
 
     def sample(self, now: float, sent: float) -> None:
-        """Record the duration of an attempt that settled its call."""
+        """Update the measured latency with an attempt that began at `sent` and has just got a final response."""
         self.current(now)
         self._sampled, took = now, now - sent
         if sent >= self._last_probe:

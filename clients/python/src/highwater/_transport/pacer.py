@@ -1,4 +1,4 @@
-"""Paces the attempts of many waiting acquires, which would otherwise delay renewals and cause needless hedges."""
+"""Staggers the attempts of many waiting acquires, which would otherwise delay renewals and cause needless retries."""
 
 import asyncio
 from collections import OrderedDict

@@ -15,25 +15,31 @@ HEDGE_DELAY = 0.5
 MIN_DELAY = 0.1  # the shortest that a delay gets when it is scaled down to fit a short timeout
 LONG_HEDGE_DELAY, MAX_HEDGE_DELAY = 4.0, 8.0
 MIN_BACKOFF, MAX_BACKOFF = 0.025, 1.0  # the pause after each round of endpoints but the first
-# A call with less than SHORT_TIMEOUT cannot afford the Retry-After that nodes send during a failover.
+# During a failover, nodes send a Retry-After of NODE_RETRY_AFTER. A call whose timeout is below SHORT_TIMEOUT cannot
+# afford that delay, and retries sooner.
 SHORT_TIMEOUT, NODE_RETRY_AFTER = 4.0, 1.0
-# The cap on a Retry-After that must be short: for a waiter to stay queued, or for a release to be tried again.
+# The longest Retry-After that a waiting acquire or a release obeys. After a longer pause, the acquire could lose its
+# position in the queue, and the release could run out of time for a retry.
 BRIEF_RETRY_AFTER = 4.0
-MIN_NODES = 3  # the number of nodes to assume if fewer endpoints are listed, which may be load balancers
-KEY_GRACE = 10.0  # how long a call continues after 401s while its key may yet be accepted
+# The smallest cluster that the client assumes. One or two configured endpoints may be load balancers with more nodes
+# behind them.
+MIN_NODES = 3
+# How long a call keeps retrying after 401 responses, if its API key may still be accepted: by another node, or once the
+# key's file has been replaced.
+KEY_GRACE = 10.0
 
 Kind = Literal["read", "write", "wait", "renewal", "release"]  # withdrawing an acquire is a release
 
 Outcome = Literal[
-    "decided",  # the cluster's state refuses the call, which settles all of its attempts
-    "rejected",  # another attempt would be rejected too
-    "denied",  # like "rejected", because the API key lacks a permission
-    "key-unknown",  # a 401, although another node may accept the key
-    "key-refused",  # like "key-unknown", for a key from a file, which may since have been replaced
+    "decided",  # a final refusal, such as lease-held, that covers earlier attempts too
+    "rejected",  # a refusal that a retry would not change, such as a bad request
+    "denied",  # a 403: the API key lacks a permission, so a retry is useless
+    "key-unknown",  # a 401 from one node; another node may know the API key
+    "key-refused",  # a 401 for an API key from a file, which may since have been replaced
     "busy",  # a limit of the node or of the cluster is reached
     "unavailable",  # another attempt may succeed
     "unknown",  # the attempt may have been applied, or may yet be
-    "queued",  # the wait keeps its place in the queue
+    "queued",  # a waiting acquire is still in the queue, and must be resent
 ]
 
 
@@ -73,10 +79,13 @@ def next_backoff(backoff: float) -> float:
 
 
 class Schedule:
-    """The state of one call. `patience` is the longer hedge delay of a call whose duplicates have a cost.
+    """Decides when and where the attempts of one call are sent, but sends nothing itself.
 
-    Its driver calls start whenever `due` has come, and reports each attempt's result to settled or failed. Unless the
-    call is settled, the driver calls give_up when it is over or its caller has left.
+    The code that sends them calls `start` whenever the time `due` has come. It reports a success or a final refusal to
+    `settled`, and any other result to `failed`. If `settled` is never called, that code calls `give_up` once `over` is
+    true or the application has stopped waiting.
+
+    `patience` is a longer delay before a second, concurrent attempt, for a call that is costly to execute twice.
     """
 
     def __init__(self, health: Health, now: float, kind: Kind, timeout: float, patience: float = 0) -> None:
@@ -92,16 +101,16 @@ class Schedule:
         self._newest = Plan(0, health.preferred, now)
         self._open: list[Plan] = []
         self._fail_over = False  # the next attempt goes to the next endpoint
-        self._avoided = False  # whether this call has failed over, which moves the client's preferred endpoint
-        # The fields below are reset when a node confirms that the wait is queued.
+        self._avoided = False  # whether this call has failed over, so that the endpoint that responds becomes preferred
+        # The fields below are reset when a node confirms that a waiting acquire is queued.
         self._since = now
         self._failovers = 0
         self._refusals = 0  # the number of too-busy responses and 401s
         self._refusers: set[int] = set()  # the endpoints that have sent a 401
-        self._old_key_until = 0  # the number of the last attempt that began before the first 401
+        self._old_key_until = 0  # attempts up to this number began before the first 401, perhaps with an old API key
         self._backoff = 0.0
-        self._retry_after = 0.0  # the longest Retry-After in this round of the endpoints
-        self._brief = False  # whether a failure in this round had a Retry-After of at most BRIEF_RETRY_AFTER
+        self._retry_after = 0.0  # the longest Retry-After in the current pass over the endpoints
+        self._brief = False  # whether this pass over the endpoints saw a Retry-After of at most BRIEF_RETRY_AFTER
 
     @property
     def over(self) -> bool:
@@ -136,7 +145,7 @@ class Schedule:
         return plan
 
     def settled(self, now: float, plan: Plan) -> None:
-        """End the call with an attempt that succeeded or was decided."""
+        """End the call, because an attempt has succeeded or has received a final refusal."""
         if self._avoided:
             self._health.preferred = plan.endpoint % self._health.endpoints
         if self._kind not in ("read", "wait"):
@@ -144,7 +153,7 @@ class Schedule:
         self._health.refund()
 
     def failed(self, now: float, plan: Plan, verdict: Verdict) -> None:
-        """Record an attempt that neither succeeded nor was decided, and schedule the next attempt, if any."""
+        """Record an attempt that got neither a success nor a final refusal, and schedule the next attempt, if any."""
         self._open.remove(plan)
         outcome, newest_open = verdict.outcome, self._newest in self._open
         self.ended_in_doubt |= outcome in ("unknown", "queued")
@@ -175,25 +184,27 @@ class Schedule:
             self._retry_after, self._brief, self._backoff = 0, False, next_backoff(self._backoff)
 
     def give_up(self, now: float) -> None:
-        """End a call that was not settled, and charge its retries and hedges to the budget."""
+        """End a call that got no final response, and charge its extra attempts to the client's retry budget."""
         self._health.charge(now, self._failovers)
 
     def _hedge_delay(self, now: float) -> float:
-        # Hedge after at most an eighth of the timeout, which leaves time for several attempts: a load balancer may pick
-        # the failed node more than once.
+        # Send a second, concurrent attempt after at most an eighth of the timeout. That leaves time for several
+        # attempts, which are needed because a load balancer may pick the failed node more than once.
         delay = min(max(HEDGE_DELAY, (now - self._since) / 2), LONG_HEDGE_DELAY, self._share(8))
         if self._reached_majority():
             delay = min(LONG_HEDGE_DELAY, self._share(3))
-        # One slow response must not delay the failover of a renewal or a wait.
+        # A renewal or a waiting acquire uses the latency of a lasting slowdown instead of the recent peak, so that one
+        # slow response does not delay its failover.
         latency = self._health.sustained if self._kind in ("renewal", "wait") else self._health.latency
         if self._newest.number == 1 and self._kind not in ("read", "wait") and self._health.recheck(now):
             latency = 0
         return min(max(delay, self._patience, min(2 * latency, MAX_HEDGE_DELAY)), self._share(2))
 
     def _reached_majority(self) -> bool:
-        """Report whether attempts are open at a majority of the listed endpoints, and so at a healthy node.
+        """Report whether every endpoint has been tried, and most configured endpoints have an open attempt.
 
-        One or two listed endpoints prove nothing, because they may be load balancers.
+        Any majority of a working cluster includes a healthy node, so further attempts would gain little. This is false
+        with one or two configured endpoints, which may be load balancers.
         """
         listed = self._health.listed
         reached = {plan.endpoint for plan in self._open if plan.endpoint < listed}
@@ -207,9 +218,10 @@ class Schedule:
             # also tries the other nodes, because the limit on waits is per node.
             return not self.in_doubt and (not waits or self._refusals >= max(endpoints, MIN_NODES))
         if outcome in ("key-unknown", "key-refused"):
-            # Whether every endpoint has had its turn with a key that was read after the first 401.
+            # Whether every endpoint has had a try since the first 401, after which an API key's file is read again.
             tried_all = self._refusals > endpoints
-            # Whether only a minority has sent a 401. The other endpoints may be electing a leader.
+            # If only a minority of the endpoints has sent a 401, keep trying. The others may accept the API key, but be
+            # unable to respond while they elect a leader.
             minority = 2 * len(self._refusers) < endpoints
             awaits_file = outcome == "key-refused" and waits and self.in_doubt
             may_be_queued = waits and any(plan.endpoint not in self._refusers for plan in self._open)
@@ -218,7 +230,7 @@ class Schedule:
         return outcome in ("rejected", "denied")
 
     def _pause(self, now: float) -> float:
-        """Return the time between two rounds of endpoints."""
+        """Return the pause before the endpoints are tried again, after each has failed."""
         random = self._health.random()
         limit = min(self._share(8), 3600) * (1 - random / 4)
         backoff = MAX_BACKOFF * (0.5 + random) if self._throttled(now) else min(self._backoff * (0.5 + random), limit)
@@ -241,9 +253,9 @@ class Schedule:
             self.due = math.inf
 
     def _refresh_in(self, now: float, delay: float) -> None:
-        """Schedule a repeat of the wait at the same node.
+        """Schedule a waiting acquire to be resent to the same node after `delay`.
 
-        Unless that node is frozen, the previous attempt then returns with the outcome "queued".
+        A working node then ends the previous attempt with the outcome "queued", so silence reveals a frozen node.
         """
         self.due, self._fail_over = now + delay, False
         self._since, self._failovers, self._refusals, self._backoff, self._retry_after = self.due, 0, 0, 0, 0

@@ -37,7 +37,7 @@ class Pool:
         url = urlsplit(base)
         self.base = base
         self._slot = slot
-        # In the pool of a name's first address, the pools of the name's other addresses.
+        # The pools for the host name's other IP addresses. Only the pool of the first address (slot 0) has them.
         self._siblings: list[Pool] = []
         self._tls = tls if url.scheme == "https" else None
         self._host = ascii_host(url.hostname or "")

@@ -34,10 +34,10 @@ class Name:
         return max(len(self._addresses), 1)
 
     async def addresses(self, slot: int) -> list[Any]:
-        """Return the slot's address, and then the others to try if it does not accept a connection.
+        """Return the name's addresses in the order to try them, beginning with the address at index `slot`.
 
-        The others are in descending order, so that the next slot, which a failover uses, does not lead to the same
-        node.
+        A failover uses the next higher index. The other addresses therefore follow in descending order, so that this
+        connection and the failover do not fall back to the same node.
         """
         lookup = self.refresh()
         if not self._addresses:

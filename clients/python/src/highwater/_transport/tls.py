@@ -39,8 +39,9 @@ class TLS:
             self._last_read = text
             with contextlib.suppress(OSError, ValueError):
                 self._bundle = _verified(text)
-                # Add the new CAs to the current context too, because it stays in use while the certificate's or key's
-                # file is invalid: module ssl loads those only from files. A context cannot drop CAs.
+                # Also add the new CAs to the existing context. A new context cannot be built while the certificate's or
+                # TLS key's file is invalid, because module ssl loads those only from files. Until then, the old CAs
+                # stay trusted too, because a context cannot drop CAs.
                 self._context.load_verify_locations(cadata=text)
         if (contents := self._contents()) != self._loaded and None not in contents:
             with contextlib.suppress(OSError):

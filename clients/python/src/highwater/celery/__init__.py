@@ -88,7 +88,8 @@ class LeasedTask(Task):
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         """Run the task under its lease. A direct or eager call has no queue to go back to, so it raises any error."""
         request = self.request
-        # Only the outermost call is the worker's delivery, although a recursive call sees the worker's request too.
+        # Find out whether the worker is delivering a message. A recursive call of the task sees the worker's request
+        # too, but by then the outermost call has set highwater_job on it.
         is_delivery = not (request.called_directly or request.is_eager or hasattr(request, "highwater_job"))
         if is_delivery:
             args = _errbacks.arguments(self, args)

@@ -1,7 +1,8 @@
-"""An errback that Celery calls directly, and whose errors it only logs. If it cannot run now, it is sent as a job.
+"""Runs a leased task that is another job's errback, which Celery calls directly instead of through a queue.
 
-The errback cannot wait for its lease instead. At a hard time limit, Celery calls it in the worker's main process, and
-only afterwards kills the job, which may hold the same resource.
+Celery only logs an errback's errors, so an errback that cannot get its lease now is sent as a job. It must not wait for
+the lease: at a hard time limit, Celery calls it in the worker's main process, and only afterwards kills the failed job,
+which may hold the same resource.
 """
 
 import copy

@@ -61,8 +61,8 @@ class Message:
                 countdown = max(countdown, 1)  # one second is the shortest delay of native delayed delivery
                 options["exchange"], options["routing_key"] = self._delayed_route(app, int(countdown))
             if options["exchange"] == self.exchange and _is_one_fanout(options["declare"]):
-                # Publish straight to the queue. The fanout exchange would give its other queues a further copy, and
-                # each copy could be postponed too.
+                # Publish straight to this worker's queue. The fanout exchange would send the postponed job to all of
+                # its queues again, and each of those copies could be postponed and multiply in the same way.
                 options["exchange"], options["routing_key"] = "", options["declare"][0].name
         if countdown:
             headers["eta"] = (datetime.now(UTC) + timedelta(seconds=countdown)).isoformat()
@@ -81,11 +81,12 @@ class Message:
         ]
 
     def _delayed_route(self, app: Any, seconds: int) -> tuple[str, str]:
-        """Return the exchange and key of native delayed delivery, if that leads to the message's queue and no other.
+        """Return the exchange and routing key with which RabbitMQ itself delays the message by `seconds`.
 
-        A worker of quorum queues prefetches no further message in place of a message whose ETA it awaits, so RabbitMQ
-        should keep the message meanwhile. Celery binds each queue to that route by the end of its key, whatever its
-        exchange.
+        That route is needed with quorum queues, where a message that waits for its ETA in the worker keeps the worker
+        from prefetching another. Celery binds each queue to the delay exchanges by the end of the routing key, whatever
+        the queue's exchange. If the route would therefore reach any other queue, or not the message's own, return the
+        message's ordinary route.
         """
         if self.routing_key and detect_quorum_queues(app, "amqp")[0]:
             key = calculate_routing_key(seconds, _DELAY_IN_A_KEY.sub("", self.routing_key))
@@ -109,7 +110,10 @@ def _matches(topic: str, key: str) -> bool:
 
 
 class _Properties(dict[str, Any]):
-    """Carries a message to the pool's process. Celery would treat a new field of the request as a header."""
+    """A request's `properties`, with an attribute that carries the raw message to the process that runs the task.
+
+    The message cannot be a new field of the request, because Celery would treat that as a header.
+    """
 
     message: Message
 

@@ -8,7 +8,9 @@ from .._client import Client
 from .._errors import HighwaterError, Unavailable
 from ._runs import LONGEST_DELAY
 
-_MEMORY = 2 * LONGEST_DELAY  # the seconds for which an outage is assumed to last; a postponed job returns sooner
+# For how many seconds an outage is assumed to last without a new timeout. It exceeds the longest delay of a job, so the
+# outage is still remembered when the job returns.
+_MEMORY = 2 * LONGEST_DELAY
 
 
 class Outage:
@@ -19,7 +21,10 @@ class Outage:
         self._probe: threading.Thread | None = None
 
     def suspect(self, client: Client, resource: str) -> None:
-        """Assume an outage, and start a probe. A seal's timeout looks like an outage, but the probe then succeeds."""
+        """Assume that the cluster is down, and start a thread that checks.
+
+        If the timeout came from a seal's database instead, the check succeeds and ends the assumption.
+        """
         self._until = time.monotonic() + _MEMORY
         self.continues(client, resource)
 

@@ -109,9 +109,10 @@ def on_psycopg(driver: Any, block: Block) -> AbstractContextManager[None]:
 
 @contextmanager
 def on_psycopg2(driver: Any, block: Block) -> Iterator[None]:
-    """Notice if the block ends its transaction on psycopg2, and a later transaction is aborted.
+    """On psycopg2, notice if the block has ended its fenced transaction and then failed in a later one.
 
-    A named cursor costs nothing until it is used. After commit() or rollback(), the driver itself refuses the cursor.
+    The aborted transaction accepts no query, so a named cursor that was created beforehand tells instead: psycopg2
+    itself refuses the cursor after commit() or rollback(). Creating the cursor sends nothing to the server.
     """
     cursor = None
     with suppress(TypeError):  # raised if a subclass's cursor() takes no name

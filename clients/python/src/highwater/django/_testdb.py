@@ -26,7 +26,10 @@ def is_test_database(connection: Any) -> bool:
 
 
 def withdraw_tokens(connection: Any) -> None:
-    """Withdraw the tokens, which could last until the transaction ends. In a TestCase, that is the end of the test."""
+    """Take back a finished fenced block's tokens, so that later writes in the same transaction have none.
+
+    A TestCase runs the whole test in one transaction, in which the tokens would otherwise stay valid.
+    """
     if connection.needs_rollback:
         return
     if connection.vendor == "mysql":

@@ -33,7 +33,8 @@ def watching(target: Any, connection: Any, block: Block) -> Iterator[None]:
         block.committed_inside |= commits_on_mysql(sql)
 
     def connection_commits(used: Any) -> None:
-        # Refuse the commit if the fenced transaction has ended, or on SQLite, whose guard would make it fail.
+        # The application is committing inside the fenced block. Refuse if the fenced transaction has already ended,
+        # because this one has no token. Always refuse on SQLite, whose guard fails a commit while a token is presented.
         if not root.is_active or used.dialect.name == "sqlite":
             # Roll back here, because after a failed commit, SQLAlchemy assumes that the database has done so.
             used.connection.rollback()

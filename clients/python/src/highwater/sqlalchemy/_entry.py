@@ -58,8 +58,9 @@ def is_explicit(target: Any, sealing: bool = False) -> bool:
     if _is_managed(target):
         return True
     if isinstance(target, Session):
-        # Only AUTOBEGIN proves that the transaction is implicit. BEGIN does not prove the opposite, because it is also
-        # the origin if a savepoint began the transaction.
+        # The origin AUTOBEGIN proves that the session began the transaction by itself. The origin BEGIN does not prove
+        # that the application will end it, because begin_nested() on an idle session also gives BEGIN. That case is
+        # refused below.
         if transaction.origin is orm.SessionTransactionOrigin.AUTOBEGIN:
             return False
     elif lender := _lender(target):

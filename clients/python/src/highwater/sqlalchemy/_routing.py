@@ -46,9 +46,10 @@ def writer(session: Any, has_guard: Callable[[Any], bool]) -> Any:
 
 
 def _probe(session: Any, bind: Any, has_guard: Callable[[Any], bool]) -> bool:
-    """Report whether the bind has a guard, using a separate connection for a two-phase session.
+    """Report whether the bind's database has a guard.
 
-    The query can take a snapshot, which MariaDB and MySQL cannot replace in a two-phase transaction.
+    A two-phase session asks on a separate connection. The query can take a snapshot before the tokens are presented,
+    and MariaDB and MySQL cannot restart a two-phase transaction to drop that snapshot.
     """
     if session.twophase and bind is bind.engine and not has_joined(session, bind):
         with bind.connect() as connection:

@@ -61,7 +61,8 @@ def unguarded(target: Any, *, forget_marks: bool = False) -> Iterator[Any]:
 
         def end() -> None:
             suspension.end()
-            if not explicit and (current := target.get_transaction()):  # a new transaction, if the block has committed
+            # Commit the current transaction, which differs from `transaction` if the block has itself committed.
+            if not explicit and (current := target.get_transaction()):
                 current.commit()
 
         stack.callback(lambda: _roll_back(transaction if transaction.is_active else None))
