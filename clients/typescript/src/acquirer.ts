@@ -26,9 +26,9 @@ export class WaitLimit {
   }
 
   /**
-   * Reports whether the error ended a waiting acquire before its time was up. LeaseHeld can: a node drops a waiter that
-   * it has not heard from, and reports the drop like a timeout. Once the waiter was `dropped`, TooBusy counts too,
-   * because the overload that caused the drop can also refuse the waiter's return.
+   * Reports whether a waiting acquire should queue again, because the error came before its time was up. A node drops a
+   * waiter that is not resent in time, and responds with LeaseHeld. Once the waiter was `dropped`, TooBusy counts too:
+   * an overload that refused the resends can refuse the new acquire too.
    */
   cutShortBy(error: unknown, dropped = false): boolean {
     return (error instanceof LeaseHeld || (dropped && error instanceof TooBusy)) && this.leftMs() > SLACK_MS;
@@ -50,8 +50,8 @@ export class Acquirer {
   }
 
   /**
-   * Acquires a grant. It joins the cluster's queue once the wait room admits the ticket, or tries once without a wait
-   * if the time limit passes first.
+   * Acquires a lease with a wait. The acquire joins the cluster's queue once the client's limit on waiting acquires
+   * admits its ticket. If the time limit passes first, it is sent once without a wait.
    */
   async waitInTurn(wanted: api.Acquisition, ticket: Ticket, limit: WaitLimit, signal: Signal): Promise<api.Grant> {
     try {
@@ -98,8 +98,9 @@ export class Acquirer {
       for (let tries = 0; tries < 3 && grant.left() <= DUE; tries++) grant = await this.renew(grant, signal);
       return grant;
     } catch (error) {
-      // Withdraw an abandoned acquire by repeating it, unless it has a minimum hold and does not queue. If that acquire
-      // never arrived, the repeat would start a minimum hold, which a release does not end.
+      // Withdraw an abandoned acquire by repeating it and releasing any grant. Skip that for an acquire that has a
+      // minimum hold and does not queue: if it never arrived, the repeat would start a minimum hold, which a release
+      // does not end.
       const queues = waitMs > 0 && request.queues, undoable = sent && (queues || !wanted.minHoldMs);
       const abandoned = signal.aborted || (queues && limit.cutShortBy(error));
       if (!grant && undoable && abandoned) grant = await this.withdraw(request);

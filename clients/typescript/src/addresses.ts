@@ -39,8 +39,9 @@ export class AddressBook {
   }
 
   /**
-   * Returns a lookup that gives a slot's address, and then the others to try if it does not accept a connection. The
-   * others are in descending order, so that the next slot, which a failover uses, does not lead to the same node.
+   * Returns a socket's lookup function, which lists a name's addresses beginning with the address at index `slot`. A
+   * failover uses the next higher index. The other addresses therefore follow in descending order, so that this
+   * connection and the failover do not fall back to the same node.
    */
   lookup(slot: number): Lookup {
     return (name, options, callback) => void this.current(name).then(({ addresses = [], error }) => {

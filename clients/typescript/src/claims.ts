@@ -57,8 +57,9 @@ function readOnly(cause: unknown): Error {
 }
 
 /**
- * Translates a guard's error. `parallel` says that the lease had another open transaction, which the guard cannot tell
- * from an older token's transaction.
+ * Translates the error of presenting a token into StaleToken, GuardBusy or another clearer error. `parallel` says that
+ * the same lease has another open transaction. That is then the likely cause of a busy guard, which the guard itself
+ * cannot tell from an older token's transaction.
  */
 function translate(cause: unknown, { resource, token }: Lease, parallel: boolean): unknown {
   const { state, number, message, hint } = serverError(cause);

@@ -97,7 +97,9 @@ interface Job<T> {
   signal: Signal;
 }
 
-/** The result of an acquire that should be repeated: the callback did not run, and `cause` is no final refusal. */
+/**
+ * The result of an acquire that should be repeated, because it failed or lost its lease before the callback started.
+ */
 class Unused {
   constructor(readonly cause: unknown) {}
 }
@@ -157,10 +159,11 @@ export class Client {
     const job = { wanted, reservation: wanted.replacing, limit, maxHoldMs, guard: options.seal, work, signal };
     try {
       for (let backoffMs = 0, waits = waitMs > 0; ; backoffMs = nextBackoff(backoffMs)) {
-        // A job that replaces a reservation bypasses the wait room, which other waits for the reserved resource may
-        // fill.
+        // An acquire that replaces a reservation bypasses the client's limit on waiting acquires, because acquires that
+        // wait for that very reservation may have filled the limit.
         const ticket = waits && !wanted.replacing ? this.acquirer.enqueue(wanted) : undefined;
-        // Wait for admission before tryOnce allocates more memory, because thousands of calls may be waiting here.
+        // Wait here until the client's limit on waiting acquires admits this call. Waiting inside tryOnce would take
+        // more memory per call, and thousands of calls may be waiting.
         if (ticket && !ticket.admitted && !ticket.polls) await ticket.change(limit.leftMs(), signal);
         const result = await this.tryOnce(job, ticket);
         if (!(result instanceof Unused)) return result.value;
@@ -338,14 +341,16 @@ export class Client {
 
   private async tryOnce<T>(job: Job<T>, ticket?: Ticket): Promise<{ value: T } | Unused> {
     const replacingForMs = job.wanted.replacing ? job.limit.leftMs() : 0;
-    // A waiting acquire leaves its other attempts open after a grant. This signal closes them when the hold ends.
+    // A waiting acquire can have attempts open at several nodes, and leaves the others open when one is granted. This
+    // signal closes them when the hold ends.
     const attempts = ticket || replacingForMs ? new Cancellation(job.signal) : undefined;
     let grant: api.Grant | undefined;
     try {
       grant = await (ticket && attempts
         ? this.acquirer.waitInTurn(job.wanted, ticket, job.limit, attempts)
         : this.acquirer.acquire(job.wanted, replacingForMs, attempts ?? job.signal));
-      // Keep those attempts open even if the caller aborts, because a node abandons a grant if its waiter disconnects.
+      // From now on, the caller's signal must not close the acquire's other attempts. A node releases the grant of a
+      // waiter that disconnects, and the callback may still be using the lease.
       attempts?.unlink();
       return await this.hold(job, new Lease(grant, job.maxHoldMs));
     } catch (error) {
@@ -406,8 +411,8 @@ export class Client {
         // Do not acquire again if maxHoldMs ran out before the callback began: it would run out again.
         const cause = lease.reachedLimit();
         if (cause) throw new Unavailable(`${cause.message} before it could be used`, { cause });
-        // Acquire again if the lease has ended, but not just because of a StaleToken: a guard also rejects a live lease
-        // if its mark is above the cluster's tokens, and a new lease would not help.
+        // Acquire again if the lease has ended, but not if the guard rejected the token as stale. A guard whose mark is
+        // above the cluster's tokens rejects even a live lease, and would reject the next lease too.
         const ended = !lease.held() && !(error instanceof StaleToken);
         if (!await release() || ended) return new Unused(error);
       } else if ((error as Error | undefined)?.name === "AbortError") {

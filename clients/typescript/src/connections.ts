@@ -18,7 +18,10 @@ export class Attempt {
   /** Whether any of the request may have left this process. It is true unless a socket proves otherwise. */
   sent = true;
   closed = false;
-  /** Whether the attempt has been counted in its request's `Progress`, which tracks whether the request was sent. */
+  /**
+   * Whether this attempt has been added to `Progress.observed`, the number of its request's attempts for which the
+   * client can tell whether they were sent.
+   */
   observed = false;
   private abandon?: () => void;
 
@@ -43,7 +46,10 @@ export interface Message {
   path: string;
   headers: Record<string, string>;
   body?: string;
-  /** Whether this is a waiting acquire, which can take long, and so must not use a connection that a renewal could. */
+  /**
+   * Whether this is a waiting acquire. It can occupy a connection for long, so it must not take one that a renewal may
+   * need.
+   */
   waits?: boolean;
 }
 

@@ -8,7 +8,8 @@ export function identify(type: { prototype: object }, name: string): void {
   Object.defineProperty(type, "name", { value: name });
   Object.defineProperty(type, Symbol.hasInstance, {
     value(this: object, value: unknown): boolean {
-      // An application's subclass inherits this method. It has no other copies, so it gets the ordinary `instanceof`.
+      // An application's own subclass inherits this method, but must not match every instance of our class. It gets the
+      // ordinary `instanceof`.
       return this === type ? mark in Object(value) : Function.prototype[Symbol.hasInstance].call(this, value);
     },
   });

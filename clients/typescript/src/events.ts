@@ -9,7 +9,7 @@ const MAX_QUEUED = 4096;
 export interface ClientEvent {
   /**
    * - retry: another attempt starts, because one has failed or is slow.
-   * - failover: a call was settled by another endpoint than its first.
+   * - failover: a call got its final response from another endpoint than the first that it tried.
    * - late-renewal: a lease has only half of its TTL left.
    * - loss: a lease has expired, or was revoked or fenced, while its callback ran.
    */

@@ -15,12 +15,14 @@ import { MAX_MS } from "./validate.js";
 import { type Progress, watch, watched } from "./wire.js";
 
 export const MAX_ATTEMPT_MS = 16_000; // an attempt's time limit; longer than a node takes to report an unknown outcome
-const MAX_WAIT_ATTEMPT_MS = 75_000; // the same for a waiting acquire; longer than a node keeps its request open
+const MAX_WAIT_ATTEMPT_MS = 75_000; // the time limit of a waiting acquire's attempt; longer than a node keeps it open
 const MAX_OPEN_WAITING = 4; // the most attempts that one waiting acquire has open at once
-const PLACES = 32; // the most calls in progress per lane, which is a queue for one kind of call
-// The most calls per lane while the cluster is slow. A slow disk commits many writes in the same time as a few.
+const PLACES = 32; // the most calls of one kind that are in progress at once
+// The limit on concurrent calls of one kind while the cluster is slow. It is higher, because a slow disk commits many
+// writes in the same time as a few.
 const PLACES_WHILE_SLOW = 128;
-// How long a waiting acquire counts toward its lane's limit, which spreads out a burst of waits.
+// How long a waiting acquire counts toward the limit on concurrent calls. It stops counting although it still waits, so
+// the limit only slows down a burst of new waits.
 const WAIT_SLOT_MS = 200;
 const REFRESH_GRACE_MS = 5000;
 
@@ -50,7 +52,7 @@ export class Cluster implements Sender {
   readonly health: Health;
   readonly pacer = new Pacer();
   waits = 0;
-  /** The number of open attempts, except those of waits, which have their own share of the file descriptors. */
+  /** The number of open attempts, except those of waiting acquires, whose file descriptors are limited separately. */
   open = 0;
   private routes: Route[];
   private readonly maxPlaces = shareOfFiles(16);
@@ -114,9 +116,9 @@ export class Cluster implements Sender {
   }
 
   /**
-   * Returns the lane, or queue, that limits how many requests of this kind are in progress. Renewals and releases need
-   * no limit, because batching keeps them few. A withdrawal repeats an acquire, so it is not batched, and has a limited
-   * lane of its own.
+   * Returns the Lane that limits how many requests of this kind are in progress. Renewals and releases need no limit,
+   * because batching keeps them few. Withdrawing an acquire means repeating it, which cannot be batched, so withdrawals
+   * have a limit of their own.
    */
   private lane({ kind, idempotencyKey }: Request<unknown>): Lane {
     if (kind === "release") return idempotencyKey ? this.withdrawals : this.unpaced;
@@ -146,7 +148,7 @@ class Call<T> {
   private readonly progress?: Progress;
   private attempts = 0;
   private firstEndpoint = 0;
-  private position = 0; // the position in the resource's queue, or 0 before the first wait-again response
+  private position = 0; // the position in the resource's queue, or 0 until a node has confirmed that it is queued
   private latest?: HighwaterError;
   private best?: HighwaterError; // the most informative error
 
@@ -226,15 +228,17 @@ class Call<T> {
     if (plan.endpoint !== this.firstEndpoint) cluster.events.emit({ kind: "failover", endpoint });
     if (result instanceof Failure) return this.fail(result.error);
     this.stop();
-    // A granted acquire that waited keeps its other attempts open: a node abandons a grant if its waiter disconnects.
+    // Close the remaining attempts, except those of a waiting acquire. Closing those could lose the lease, because a
+    // node releases the grant of a waiter that disconnects.
     if (!waits || !this.open.size) this.disconnect();
     this.resolve(result);
   }
 
   /**
-   * Returns the wait that an attempt asks the node for. Each attempt resets the waiter's deadline. If a refresh is
-   * certain to follow, the deadline is soon after that refresh: a frozen process stays connected, so it would otherwise
-   * be granted the lease and block the queue for a TTL.
+   * Returns the wait that an attempt asks the node for. Each attempt resets the waiter's deadline at the node. If the
+   * client is certain to resend the acquire, the wait is short, and ends soon after that resend is due. The node then
+   * drops the waiter of a frozen process, which keeps its connection open and would otherwise be granted the lease and
+   * block the queue for a TTL.
    */
   private nextWaitMs({ number, sent }: Plan): number {
     const leftMs = Math.max((this.request.waitMs ?? 0) - Math.floor(sent - this.began), 0);
@@ -253,7 +257,7 @@ class Call<T> {
     else this.startWhenDue(schedule);
   }
 
-  /** Returns the error of a call that no attempt has settled. */
+  /** Returns the error of a call that ended without a success or a final refusal. */
   private explain(): HighwaterError {
     if (!this.schedule) return new Unavailable("the request was not sent: the cluster is too slow to respond in time");
     const cause = this.best ?? new Unavailable("no node responded in time");

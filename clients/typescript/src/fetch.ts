@@ -35,8 +35,8 @@ export class Fetcher implements Network {
     if (this.needsTlsFiles(base)) return this.own.exchange(base, message, attempt);
     if (attempt.slot) return this.atAnotherAddress(base, message, attempt);
     if (this.wouldAwaitResolver(base) || this.wouldAwaitHandshake(base)) {
-      // Try the client's own connections, and fall back to fetch: only the program's dispatcher may have the CA or a
-      // credential.
+      // fetch would stall, so try the client's own connections first. Fall back to fetch if they fail before sending or
+      // are denied, because the program may have given a CA or a credential only to fetch's dispatcher.
       const response = await this.own.exchange(base, message, attempt).catch((error) => {
         if (attempt.sent || attempt.closed) throw error;
       });
@@ -60,8 +60,8 @@ export class Fetcher implements Network {
   slots(base: string): number {
     if (this.needsTlsFiles(base)) return this.own.slots(base);
     const peer = this.peers.get(base);
-    // Use only fetch if the name is one machine's. Bypassing fetch would gain nothing, and skip the program's
-    // instrumentation and mocks.
+    // If the name belongs to one machine, report one address, so that every attempt uses fetch. The client's own
+    // connections would reach the same machine, and would skip the program's instrumentation and mocks.
     if (!peer || !this.addresses.namesSeveralMachines(peer.hostname)) return 1;
     if (!peer.address || !this.isDirect(peer)) return 1;
     this.addresses.putFirst(peer.hostname, peer.address);
@@ -100,8 +100,9 @@ export class Fetcher implements Network {
   }
 
   /**
-   * Sends a request over the client's own connections. If only the program's dispatcher has the CA or a credential, the
-   * attempt fails, and the call returns to fetch.
+   * Sends a request to another address of the name, over the client's own connections, because fetch cannot choose an
+   * address. If the server needs a CA or a credential that only fetch's dispatcher has, this attempt fails, and a later
+   * attempt uses fetch again.
    */
   private async atAnotherAddress(base: string, message: Message, attempt: Attempt): Promise<Response> {
     const response = await this.own.exchange(base, message, attempt).catch((error) => {
@@ -120,9 +121,9 @@ export class Fetcher implements Network {
     !!address && this.addresses.of(hostname).includes(address);
 
   /**
-   * Looks up the endpoint's name if its addresses are unknown, because fetch may have reused a connection that is older
-   * than the client. Behind a proxy or a mock it does not: a lookup cannot be cancelled, and would keep the process
-   * alive if the resolver is silent.
+   * Looks up the endpoint's name if its addresses are still unknown. That happens if fetch has reused a connection from
+   * before this client existed. It does nothing behind a proxy or a mock of fetch, where the resolver may never
+   * respond: a lookup cannot be cancelled, and would keep the process alive.
    */
   private learnAddresses(base: string): void {
     const peer = this.peers.get(base);

@@ -2,18 +2,24 @@
 // Times are in milliseconds.
 
 const SLOW_RESPONSE = 250;
-const FULL_BUDGET = 10; // the retry budget: how many retries and hedges of failed calls are allowed before throttling
+// The size of the client's retry budget. A call that fails takes one unit for each attempt after its first, and a call
+// that gets a final response returns one unit. While the budget is empty, reads and ordinary writes are retried more
+// slowly.
+const FULL_BUDGET = 10;
 const MEMORY = 30_000; // how long the measured latency and the used retry budget are kept without an update
 // The time between writes that are sent although they will probably time out, to notice a recovery.
 const PROBE_INTERVAL = 500;
-const STALE_AFTER = 4000; // how long an idle client still refuses writes because its last response was slow
+// How long after the last write the measured latency is trusted. After that, the client no longer refuses a write
+// because of a slowdown that may have ended.
+const STALE_AFTER = 4000;
 
 export interface Condition {
   /** A recent peak of the response time. */
   latency: number;
   /**
-   * The latency of a lasting slowdown. It is zero until a write that began after a slow response was slow too, which an
-   * election does not cause.
+   * The latency during a lasting slowdown, and otherwise zero. A slowdown counts as lasting once a write that began
+   * after a slow response is slow too. A leader election does not cause that, because it delays only the writes that
+   * are already in flight.
    */
   sustained: number;
   budget: number;
@@ -28,11 +34,11 @@ export class Health {
    */
   readonly listed: number;
   private lastWrite = 0; // when an attempt of a write last began
-  // When a write with less time left than `sustained` last began, to probe for a recovery. It is reset once that write
-  // or a later call is settled.
+  // When the client last sent a write that would probably miss its deadline, to find out whether the cluster is fast
+  // again. It is reset once that write, or a later call, gets a final response.
   private lastProbe = -Infinity;
   private readonly condition: Condition = { latency: 0, sustained: 0, budget: FULL_BUDGET };
-  private slowSince = Infinity; // when the current run of slow responses began or was rechecked
+  private slowSince = Infinity; // when responses became slow, or when `recheck` last returned true
   private sampled = 0;
   private charged = 0;
 
@@ -60,8 +66,9 @@ export class Health {
   }
 
   /**
-   * Records that an attempt of a write begins. It is `hopeless` if it has less time left than responses take. Only a
-   * hopeless write counts as a probe for a recovery, because any other write may be slow just because it is large.
+   * Records that an attempt of a write begins. `hopeless` means that the write has less time left than responses are
+   * taking. Such a write is sent only as a probe of whether the cluster is fast again, and postpones the next probe.
+   * Other writes do not count as probes, because they may be slow just because they are large.
    */
   wrote(now: number, hopeless: boolean): void {
     this.lastWrite = now;
@@ -74,14 +81,17 @@ export class Health {
     return this.condition;
   }
 
-  /** Reports whether one call should hedge early despite the high latency, in case only its endpoint is slow. */
+  /**
+   * Reports whether the next call should ignore the high latency, and try another endpoint early. That shows whether
+   * only the preferred endpoint is slow. During a slowdown, this is true once per MEMORY.
+   */
   recheck(now: number): boolean {
     const due = now - this.slowSince >= MEMORY;
     if (due) this.slowSince = now;
     return due;
   }
 
-  /** Records the duration of an attempt that settled its call. */
+  /** Updates the measured latency with an attempt that began at `sent` and has just got a final response. */
   sample(now: number, sent: number): void {
     const condition = this.current(now), took = now - sent;
     this.sampled = now;

@@ -30,8 +30,9 @@ export class Failure implements Verdict {
 }
 
 /**
- * The error codes that settle a call, because the node has taken every earlier attempt into account. A node can send
- * other refusals before it has looked up the idempotency key.
+ * The error codes that are final, because a node sends them only after consulting the cluster's state, which includes
+ * the effects of earlier attempts. Other refusals can be sent before the idempotency key is looked up, and say nothing
+ * about earlier attempts.
  */
 const DECIDED = [
   "lease-held", "lease-lost", "not-held", "session-lost", "sequence-exists", "sequence-frozen", "idempotency-mismatch",

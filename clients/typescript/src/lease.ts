@@ -65,7 +65,10 @@ export class Lease {
     if (this.maxHold && this.held()) this.maxHold.since = new Stopwatch();
   }
 
-  /** @internal Throws if the lease has ended. A holder that was only asked to stop may still write. */
+  /**
+   * @internal Throws if the lease has ended. Unlike `check`, it does not throw if only the caller's signal has aborted,
+   * because the lease is then still held, and its holder may still write.
+   */
   checkHeld(): void {
     this.held();
     if (this.ended) throw this.ended();

@@ -3,12 +3,13 @@ import { setImmediate } from "./clock.js";
 const PER_TURN = 4;
 
 /**
- * Lets only a few attempts of waiting acquires start in each turn of the event loop, so that a turn is short even if
- * CPU time is scarce. Many at once would delay renewals, and would delay each other until all were hedged. Attempts
- * that continue a wait go before new waits, so that a waiter keeps its position in the cluster's queue.
+ * Lets only a few attempts of waiting acquires start in each iteration of the event loop, which keeps the iterations
+ * short even if CPU time is scarce. Many attempts at once would delay renewals. They would also delay each other until
+ * all were resent to another endpoint. An acquire that is being resent goes before new acquires, so that it keeps its
+ * position in the cluster's queue.
  */
 export class Pacer {
-  private started = 0; // the attempts that have started in this turn
+  private started = 0; // the attempts that have started in this iteration of the event loop
   private readonly continuing = new Set<() => void>();
   private readonly fresh = new Set<() => void>();
 

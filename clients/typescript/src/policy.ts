@@ -6,12 +6,18 @@ import type { Condition, Health } from "./health.js";
 const HEDGE_DELAY = 500, LONG_HEDGE_DELAY = 4000, MAX_HEDGE_DELAY = 8000;
 export const MIN_DELAY = 100; // the shortest that a delay gets when it is scaled down to fit a short timeout
 const MIN_BACKOFF = 25, MAX_BACKOFF = 1000;
-// A call with less than SHORT_TIMEOUT cannot afford the Retry-After that nodes send during a failover.
+// During a failover, nodes send a Retry-After of NODE_RETRY_AFTER. A call whose timeout is below SHORT_TIMEOUT cannot
+// afford that delay, and retries sooner.
 const SHORT_TIMEOUT = 4000, NODE_RETRY_AFTER = 1000;
-// The cap on a Retry-After that must be short: for a waiter to stay queued, or for a release to be tried again.
+// The longest Retry-After that a waiting acquire or a release obeys. After a longer pause, the acquire could lose its
+// position in the queue, and the release could run out of time for a retry.
 const BRIEF_RETRY_AFTER = 4000;
-const MIN_NODES = 3; // the number of nodes to assume if fewer endpoints are listed, which may be load balancers
-const KEY_GRACE = 10_000; // how long a call continues after 401s while its key may yet be accepted
+// The smallest cluster that the client assumes. One or two configured endpoints may be load balancers with more nodes
+// behind them.
+const MIN_NODES = 3;
+// How long a call keeps retrying after 401 responses, if its API key may still be accepted: by another node, or once
+// the key's file has been replaced.
+const KEY_GRACE = 10_000;
 const HOUR = 3_600_000;
 
 /** The kind of a call. The withdrawal of an acquire counts as a release. */
@@ -19,15 +25,15 @@ export type Kind = "read" | "write" | "wait" | "renewal" | "release";
 
 /** What an unsuccessful attempt proves. All but "unknown" and "queued" mean that it changed nothing. */
 export type Outcome =
-  | "decided" // the cluster's state refuses the call, which settles all of its attempts
-  | "rejected" // another attempt would be rejected too
-  | "denied" // like "rejected", because the API key lacks a permission
-  | "key-unknown" // a 401, although another node may accept the key
-  | "key-refused" // like "key-unknown", for a key from a file, which may since have been replaced
+  | "decided" // a final refusal, such as lease-held, that covers earlier attempts too
+  | "rejected" // a refusal that a retry would not change, such as a bad request
+  | "denied" // a 403: the API key lacks a permission, so a retry is useless
+  | "key-unknown" // a 401 from one node; another node may know the API key
+  | "key-refused" // a 401 for an API key from a file, which may since have been replaced
   | "busy" // a limit of the node or of the cluster is reached
   | "unavailable" // another attempt may succeed
   | "unknown" // the attempt may have been applied, or may yet be
-  | "queued"; // the wait keeps its place in the queue
+  | "queued"; // a waiting acquire is still in the queue, and must be resent
 
 export interface Verdict {
   outcome: Outcome;
@@ -65,8 +71,10 @@ export function nextBackoff(backoff: number): number {
 }
 
 /**
- * The state of one call. Its driver calls `start` whenever `due` has come, and reports each result to `settled` or
- * `failed`. Unless the call is settled, the driver calls `giveUp` when it is `over` or its caller has left.
+ * Decides when and where the attempts of one call are sent, but sends nothing itself. The code that sends them calls
+ * `start` whenever the time `due` has come. It reports a success or a final refusal to `settled`, and any other result
+ * to `failed`. If `settled` is never called, that code calls `giveUp` once `over` is true or the application has
+ * stopped waiting.
  */
 export class Schedule {
   /** How many of the client's acquires are waiting at the cluster. failover.ts keeps this current. */
@@ -81,19 +89,23 @@ export class Schedule {
   private newest: Plan;
   private open: Plan[] = [];
   private failOver = false; // the next attempt goes to the next endpoint
-  private avoided = false; // whether this call has failed over, which moves the client's preferred endpoint
+  private avoided = false; // whether this call has failed over, so that the endpoint that responds becomes preferred
 
-  // The fields below are reset when a node confirms that the wait is queued.
+  // The fields below are reset when a node confirms that a waiting acquire is queued.
   private since: number;
   private failovers = 0;
   private refusals = 0; // the number of "busy" responses and 401s
   private readonly refusers = new Set<number>(); // the endpoints that have sent a 401
-  private oldKeyUntil = 0; // the number of the last attempt that began before the first 401
+  private oldKeyUntil = 0; // attempts up to this number began before the first 401, perhaps with an old API key
   private backoff = 0;
-  private retryAfter = 0; // the longest Retry-After in this round of the endpoints
-  private brief = false; // whether a failure in this round had a Retry-After of at most BRIEF_RETRY_AFTER
+  private retryAfter = 0; // the longest Retry-After in the current pass over the endpoints
+  // Whether a failure in the current pass over the endpoints had a Retry-After of at most BRIEF_RETRY_AFTER.
+  private brief = false;
 
-  /** `timeout` includes any wait. `patience` is the longer hedge delay of a call whose duplicates have a cost. */
+  /**
+   * `timeout` includes any wait in a queue. `patience` is a longer delay before a second, concurrent attempt, for a
+   * call that is costly to execute twice.
+   */
   constructor(
     private readonly health: Health, private readonly began: number, private readonly kind: Kind,
     private readonly timeout: number, private readonly patience = 0,
@@ -129,14 +141,14 @@ export class Schedule {
     return plan;
   }
 
-  /** Ends the call with an attempt that succeeded or was "decided". */
+  /** Ends the call, because an attempt has succeeded or has received a final refusal. */
   settled(now: number, plan: Plan): void {
     if (this.avoided) this.health.preferred = plan.endpoint % this.health.endpoints;
     if (this.sampled) this.health.sample(now, plan.sent);
     this.health.refund();
   }
 
-  /** Records an attempt that neither succeeded nor was "decided", and schedules the next attempt, if any. */
+  /** Records an attempt that got neither a success nor a final refusal, and schedules the next attempt, if any. */
   failed(now: number, plan: Plan, { outcome, retryAfter, position }: Verdict): void {
     this.open = this.open.filter((other) => other !== plan);
     this.endedInDoubt ||= outcome === "unknown" || outcome === "queued";
@@ -158,7 +170,7 @@ export class Schedule {
     } else if (outcome === "queued") {
       this.refreshIn(now, this.newestOpen ? refreshInterval(Math.max(position, this.waiters)) : MIN_BACKOFF);
     } else if (plan !== this.newest) {
-      // A newer attempt has already been sent, so this failure starts none.
+      // A newer attempt has already started, so the failure of this older attempt schedules no retry.
     } else if ((this.failovers + 1) % this.health.endpoints) {
       this.failOverIn(now, 0);
     } else {
@@ -169,7 +181,7 @@ export class Schedule {
     }
   }
 
-  /** Ends a call that was not settled, and charges its retries and hedges to the budget. */
+  /** Ends a call that got no final response, and charges its extra attempts to the client's retry budget. */
   giveUp(now: number): void {
     this.health.charge(now, this.failovers);
   }
@@ -185,20 +197,22 @@ export class Schedule {
   }
 
   private hedgeDelay(now: number, condition: Condition): number {
-    // Usually hedge after at most an eighth of the timeout, which leaves time for several attempts: a load balancer may
-    // pick the failed node more than once.
+    // Until most endpoints have an open attempt, send another after at most an eighth of the timeout. That leaves time
+    // for several attempts, which are needed because a load balancer may pick the failed node more than once.
     const delay = this.reachedMajority()
       ? Math.min(LONG_HEDGE_DELAY, this.share(3))
       : Math.min(Math.max(HEDGE_DELAY, (now - this.since) / 2), LONG_HEDGE_DELAY, this.share(8));
-    // One slow response must not delay the failover of renewals and waits.
+    // A renewal or a waiting acquire uses the latency of a lasting slowdown instead of the recent peak, so that one
+    // slow response does not delay its failover.
     let latency = this.kind === "renewal" || this.kind === "wait" ? condition.sustained : condition.latency;
     if (this.newest.number === 1 && this.sampled && this.health.recheck(now)) latency = 0;
     return Math.min(Math.max(delay, this.patience, Math.min(2 * latency, MAX_HEDGE_DELAY)), this.share(2));
   }
 
   /**
-   * Reports whether every endpoint has been tried and most listed ones have an open attempt, so that a healthy node has
-   * the call already. That does not follow for one or two endpoints, which may be load balancers.
+   * Reports whether every endpoint has been tried, and most configured endpoints have an open attempt. Any majority of
+   * a working cluster includes a healthy node, so further attempts would gain little. This is false with one or two
+   * configured endpoints, which may be load balancers.
    */
   private reachedMajority(): boolean {
     const { endpoints, listed } = this.health;
@@ -216,9 +230,10 @@ export class Schedule {
         return !this.inDoubt && (!waits || this.refusals >= Math.max(endpoints, MIN_NODES));
       case "key-unknown":
       case "key-refused": {
-        // Whether every endpoint has had its turn with a key that was read after the first 401.
+        // Whether every endpoint has had a try since the first 401, after which an API key's file is read again.
         const triedAll = this.refusals > endpoints;
-        // Whether only a minority has sent a 401. The other endpoints may be electing a leader.
+        // If only a minority of the endpoints has sent a 401, keep trying. The others may accept the API key, but be
+        // unable to respond while they elect a leader.
         const minority = 2 * this.refusers.size < endpoints;
         const awaitsFile = outcome === "key-refused" && waits && this.inDoubt;
         const mayBeQueued = waits && this.open.some((plan) => !this.refusers.has(plan.endpoint));
@@ -230,7 +245,7 @@ export class Schedule {
     }
   }
 
-  /** Returns the time between two rounds of endpoints. */
+  /** Returns the pause before the endpoints are tried again, after each has failed. */
   private pause(now: number): number {
     const random = this.health.random(), limit = Math.min(this.share(8), HOUR) * (1 - random / 4);
     const backoff = this.throttled(this.health.current(now))
@@ -267,8 +282,8 @@ export class Schedule {
   }
 
   /**
-   * Schedules a repeat of the wait at the same node. Unless that node is frozen, the previous attempt then ends as
-   * "queued".
+   * Schedules a waiting acquire to be resent to the same node after `delay`. A working node then ends the previous
+   * attempt with the outcome "queued", so silence reveals a frozen node.
    */
   private refreshIn(now: number, delay: number): void {
     this.due = this.since = now + delay;

@@ -44,7 +44,8 @@ export class Renewer {
     }
     if (!this.leases.size) return this.stop();
     const ready = [...this.leases].filter((lease) => !this.renewing.has(lease) && lease.grant.left() <= NEARLY_DUE);
-    // While responses are slow, leases fall due at scattered times. A short delay keeps their batches large.
+    // While earlier renewals are in progress, wait briefly before sending more. Slow responses spread the leases' due
+    // times out, so without the delay, batches would become small and numerous.
     const idleMs = this.renewing.size ? monotonicMs() - this.lastSent : Infinity;
     if (ready.some(({ grant }) => grant.left() <= DUE && idleMs >= usableMs(grant) / 16)) {
       this.lastSent = monotonicMs();
@@ -55,7 +56,8 @@ export class Renewer {
   private async renew(leases: Lease[]): Promise<void> {
     for (const lease of leases) this.renewing.add(lease);
     const grants = leases.map((lease) => lease.grant);
-    // Retry the renewal for as long as it can still save a lease, but no longer than the shortest TTL allows.
+    // Retry until the last lease of the batch would be lost. Cap that by the batch's shortest TTL, so that a slow batch
+    // does not keep a short lease from its next renewal.
     const paceMs = Math.min(...grants.map(({ ttlMs }) => (DUE - MARGIN) * ttlMs), MAX_ATTEMPT_MS);
     const timeoutMs = Math.ceil(Math.min(Math.max(...grants.map(usableMs), TICK_MS), paceMs));
     const signal = this.needed ??= new Cancellation();

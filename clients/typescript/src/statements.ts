@@ -28,8 +28,8 @@ export interface Statements {
 const HAS_FRESH_SNAPSHOTS = "current_setting('transaction_isolation') IN ('read committed', 'read uncommitted')";
 
 /**
- * Returns the statements for PostgreSQL. Above READ COMMITTED, a snapshot can miss a predecessor's last commit, unless
- * the leases are sealed.
+ * Returns the statements that fence a transaction on PostgreSQL. Above READ COMMITTED, the snapshot could miss an
+ * earlier holder's last commit. Unless `isSealed`, `open` then rejects with BeginAgain, so that the caller seals first.
  */
 export function onPostgres(run: Run, isSealed: boolean, leases: Lease[]): Statements {
   let id: string | undefined;

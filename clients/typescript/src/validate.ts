@@ -69,7 +69,8 @@ export function text(field: string, value: string, limit: number): string {
 }
 
 export function name(field: string, value: string, limit = MAX_NAME): string {
-  // URL normalization would turn "a/../b" into a valid request for "b".
+  // Refuse empty and dot segments, because URL normalization, as in a proxy, would turn a request for "a/../b" into a
+  // valid request for "b".
   if (text(field, value, limit).split("/").some((segment) => ["", ".", ".."].includes(segment))) {
     throw new BadRequest(`${field} must not have an empty, "." or ".." segment`);
   }

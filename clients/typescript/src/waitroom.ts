@@ -27,8 +27,9 @@ export class Ticket {
   constructor(readonly line: Line) {}
 
   /**
-   * Whether the wait must poll the cluster without queueing. The first wait for a resource polls while waits for other
-   * resources fill the client's limit, because its resource may be free.
+   * Whether this acquire should be tried without a wait at intervals. That applies to the oldest acquire for a resource
+   * while acquires for other resources fill the client's limit on waiting acquires. It cannot join the cluster's queue,
+   * but its resource may be free.
    */
   get polls(): boolean {
     return !this.line.admitted && first(this.line.waiting) === this;
@@ -51,7 +52,10 @@ export class Ticket {
 
 export class WaitRoom {
   private readonly lines = new Map<string, Line>();
-  /** The lines whose first wait is admitted as soon as the client is below its limit on waits, in that order. */
+  /**
+   * The per-resource queues whose oldest acquire may join the cluster's queue as soon as the limit on waiting acquires
+   * allows, in round-robin order.
+   */
   private readonly turns = new Set<Line>();
   private admitted = 0;
 
@@ -106,8 +110,8 @@ export class WaitRoom {
   }
 
   private updateTurn(line: Line, places: number): void {
-    // A quarter of the limit on waits is kept for resources that have no wait at the cluster yet. Otherwise the waits
-    // for a few resources would force all others to poll.
+    // A quarter of the limit on waiting acquires is reserved for resources that have no acquire queued at the cluster
+    // yet. Otherwise a few contended resources would use it all, and the acquires for all others would have to poll.
     const mayGrow = line.admitted < MAX_PER_NAME && this.admitted < 0.75 * places;
     if (line.waiting.size && (mayGrow || !line.admitted)) this.turns.add(line);
     else this.turns.delete(line);

@@ -7,8 +7,9 @@ export interface Progress {
   /** The number of attempts that the HTTP library has accepted, and whose sending it will therefore report. */
   observed: number;
   /**
-   * Whether fetch has reported any attempt of this request on the diagnostics channels. During a TLS handshake fetch
-   * accepts no further attempt, but it reports every attempt that it sends.
+   * Whether fetch has reported any attempt of this request on the diagnostics channels. If so, it reports every attempt
+   * that it sends, so an unreported attempt was not sent. Such an attempt is one that fetch holds back during a TLS
+   * handshake.
    */
   fetchReports: boolean;
   written: boolean;
