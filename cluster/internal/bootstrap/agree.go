@@ -15,9 +15,9 @@ import (
 	"github.com/highwater/highwater/internal/quorum"
 )
 
-// agree waits until every node in --initial-cluster has reported its instance ID, and is either empty or already in the
-// cluster that those nodes form. It returns that cluster's members. If cfg.Join is set, it returns a clusterExists
-// error at the first sign of any other cluster.
+// agree returns the members of the cluster that the nodes in --initial-cluster form. It waits until each of them has
+// reported its instance ID (the ID of its data directory), and is either empty or already in that cluster. If cfg.Join
+// is set, agree returns a clusterExists error at the first sign of any other cluster.
 func agree(ctx context.Context, cfg Config, own member.Identity) (member.List, error) {
 	if err := CheckList(cfg.InitialCluster, own.NodeID); err != nil {
 		return nil, err
@@ -46,8 +46,9 @@ func agree(ctx context.Context, cfg Config, own member.Identity) (member.List, e
 		if formed != nil && found != "" && found != formed.ClusterID() {
 			formed = nil
 		}
-		// An error from the address in --join is ignored once a quorum has formed the cluster. The new cluster may
-		// itself cause that error, and waiting would protect nothing.
+		// An error from the address in --join normally delays forming a cluster, because one may be running there.
+		// Ignore the error once a quorum has formed the new cluster: waiting would protect nothing, and the new cluster
+		// may itself cause the error.
 		if formed != nil && (doubt == nil || hasQuorum(formed, responses)) {
 			return formed, nil
 		}
@@ -56,10 +57,11 @@ func agree(ctx context.Context, cfg Config, own member.Identity) (member.List, e
 			return nil, clusterExists(id)
 		}
 		members, waiting, err := judge(cfg, own, responses)
-		// A handshake from a cluster that has this node as a member gives the most precise error, so check for that
-		// first.
+		// Another cluster has dialed this node, expecting a member with a different data directory. Report that before
+		// any error from the polls, because it names the cause: this node's disk was replaced.
 		if call != nil {
-			// Store the refusal to form a cluster: the other cluster's handshakes stop once it has removed this node.
+			// Store the reason why this node must not form a cluster. A later start could not find it out again,
+			// because the other cluster stops dialing this node once it has removed it.
 			own.Refused = replacedDisk(own, call.ClusterID).Error()
 			return nil, errors.Join(storedRefusal(own, cfg.Store.Dir()), cfg.Store.SaveIdentity(own))
 		}
@@ -164,8 +166,9 @@ func poll(ctx context.Context, cfg Config, own member.Identity) []response {
 	return responses
 }
 
-// decided returns the members if a listed node has already formed a cluster that includes this instance. The
-// other nodes may be down by now, and addresses may have changed.
+// decided returns a cluster's first members if a node in --initial-cluster has already formed that cluster, with this
+// node's current data directory as a member. Otherwise it returns nil. One such response is enough, because the other
+// nodes may be down by now, or at new addresses.
 func decided(cfg Config, own member.Identity, responses []response) member.List {
 	for _, r := range responses {
 		s := r.status
@@ -220,7 +223,8 @@ func judge(cfg Config, own member.Identity, responses []response) (members membe
 		r.node.Instance = instance
 		members = append(members, r.node)
 		if r.status.HasState {
-			// A node that belongs to a cluster without this instance is an error even while other nodes are missing.
+			// The responding node already belongs to a cluster. If that cluster was formed without this node's data
+			// directory, fail without waiting for the nodes that have not responded.
 			if err := checkState(own, r); err != nil {
 				return nil, nil, err
 			}

@@ -22,7 +22,8 @@ const (
 	joinInterval = time.Second
 	logInterval  = 10 * time.Second
 
-	// QuietPeriod is long enough for every member of an existing cluster to poll this node once.
+	// QuietPeriod is the default wait before a new cluster is formed. It gives every member of an existing cluster time
+	// to poll this node once, which reveals that cluster.
 	QuietPeriod = 3 * peer.PollInterval / 2
 )
 
@@ -47,11 +48,13 @@ type Config struct {
 	InitialCluster member.List // from member.ParseList
 	TokenFloor     string      // the value of --token-floor, which all nodes must share
 	AutoFloor      bool        // the floor is automatic, so the clocks must be checked
-	// OnlyJoins, if set, reports whether the node must not form a cluster now. The node still becomes a member of a
-	// cluster that the others have already formed with this instance. peer.Config.OnlyJoins must be the same function.
+	// OnlyJoins, if set, reports whether the node must not form a cluster now. The node still becomes a member if the
+	// other nodes have already formed a cluster that includes its data directory. peer.Config.OnlyJoins must be the
+	// same function.
 	OnlyJoins func() bool
-	// Quiet is how long to wait before forming a cluster, once all listed nodes are up. One of them may have a replaced
-	// disk, and belong to a cluster whose other members are not listed and have yet to contact it.
+	// Quiet is how long to wait before forming a cluster, once all nodes in InitialCluster are up. One of them may look
+	// empty only because its disk was replaced. The wait lets the members of its real cluster, which need not be in the
+	// list, contact it.
 	Quiet time.Duration
 	// Observe, if set, receives each response from a listed address.
 	Observe func(member.Member, peer.Status)
@@ -96,13 +99,15 @@ func formOrJoin(ctx context.Context, cfg Config, own member.Identity) (members m
 		if _, exists := errors.AsType[clusterExists](err); !exists {
 			return members, "", err
 		}
-		// Store the refusal to form a cluster: the existing cluster may be out of reach at the next start.
+		// A cluster already exists. Store that this node must not form a new one, because the existing cluster may be
+		// out of reach at the next start.
 		own.Refused = err.Error()
 		if err := cfg.Store.SaveIdentity(own); err != nil {
 			return nil, "", err
 		}
 	}
-	// Keep polling the listed nodes. A request to join can take many seconds, and they would seem silent meanwhile.
+	// Keep polling the nodes in --initial-cluster while this node asks to join. That can take many seconds, and without
+	// polls this node would report them as not responding.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func(cfg Config) {
@@ -113,8 +118,9 @@ func formOrJoin(ctx context.Context, cfg Config, own member.Identity) (members m
 	if listed {
 		cfg.Logger.Info("not forming a new cluster", "reason", own.Refused,
 			"hint", "if that cluster is permanently gone, empty "+cfg.Store.Dir())
-		// Before each request to join, check whether the existing cluster was just formed with this instance, which one
-		// missed poll can hide. That cluster may need this node's vote before it has a leader to accept the request.
+		// The cluster that seemed to exist may be the new one that the other nodes have just formed with this node,
+		// which can happen after one missed poll. Check for that before each request to join. That cluster may need
+		// this node's vote to elect a leader, and could accept no request until then.
 		join := cfg.Join
 		cfg.Join = func(ctx context.Context) (string, error) {
 			first := decided(cfg, own, poll(ctx, cfg, own))

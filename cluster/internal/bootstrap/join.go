@@ -22,8 +22,9 @@ var permanent = []lease.Code{
 	lease.CodeRefused, lease.CodeBadRequest, lease.CodeForbidden, lease.CodeUnauthenticated, lease.CodeNotFound,
 }
 
-// Join calls cfg.Join until the cluster accepts or refuses the node. With an InitialCluster, the node waits out a
-// conflict with an existing member, so that removing that member is all that an operator has to do.
+// Join calls cfg.Join until the cluster accepts or refuses the node. If cfg.InitialCluster is set, a conflict with an
+// existing member, such as a duplicate node ID, is not final. Join keeps retrying, so an operator only has to remove
+// that member.
 func Join(ctx context.Context, cfg Config) (clusterID string, err error) {
 	var logged time.Time
 	for ok := true; ok; ok = task.Sleep(ctx, joinInterval) {
@@ -41,7 +42,8 @@ func Join(ctx context.Context, cfg Config) (clusterID string, err error) {
 			details = append(details, "hint", refusal.Procedure)
 		case errors.As(err, &refusal) && slices.Contains(permanent, refusal.Code):
 			if refusal.Procedure != "" {
-				// The error is not wrapped, so that the exit code is that of a failed start.
+				// Format err with %v instead of wrapping it. A wrapped refusal would select its own exit code, but the
+				// process must exit with the code of a failed start.
 				return "", hint.With(fmt.Errorf("--join: %v", err), "%s", refusal.Procedure)
 			}
 			return "", fmt.Errorf("--join: %w", err)

@@ -17,13 +17,15 @@ func (e Entry) Compare(o Entry) int {
 // copies. Such an election may start a new branch of the log, which lacks entries that were once committed.
 const TermStride = 64
 
-// History lists committed entries that distinguish one branch of the log from all others: the two entries around each
-// recent skip of terms (see TermStride), and the last committed entry. An entry that is missing from the list can hide
-// a contradiction between two histories, but never cause one.
+// History is a short list of a log's committed entries, from which two nodes can tell whether their logs have diverged
+// after storage was restored from an earlier copy. An election that may follow such a restore skips at least TermStride
+// terms. The list has the entry before and the entry after each recent skip, and then the last committed entry.
+//
+// An entry that is missing from the list can hide a contradiction between two histories, but never cause one.
 type History []Entry
 
-// Contradicts reports whether no single log can contain both h and the given entries. It relies on the rule that terms
-// never fall along a log.
+// Contradicts reports whether the entries in h and the given entries must come from different logs. That is so if
+// merging them by index would make a term fall, or give one index two terms.
 func (h History) Contradicts(entries ...Entry) bool {
 	for _, a := range h {
 		for _, b := range entries {

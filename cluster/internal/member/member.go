@@ -211,8 +211,9 @@ func (l List) String() string {
 	return strings.Join(parts, ",")
 }
 
-// ParseList parses --initial-cluster, "n1=host:port,n2=host:port". An address may occur twice, because the
-// list of a node with state can hold another node's former address.
+// ParseList parses --initial-cluster, "n1=host:port,n2=host:port". It accepts two nodes with the same address. A node
+// that already has data may be started with an outdated list, in which one node's former address now belongs to
+// another.
 func ParseList(s string) (members List, _ error) {
 	for part := range strings.SplitSeq(s, ",") {
 		id, addr, ok := strings.Cut(part, "=")

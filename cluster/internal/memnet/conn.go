@@ -117,7 +117,7 @@ func arrived(at time.Time) bool { return !at.IsZero() && !at.After(time.Now()) }
 // room returns how many bytes can be written without blocking.
 func (c *conn) room() int { return window - c.peer.buffered }
 
-// failure returns the error that ends the call that uses b, if any.
+// failure returns the error with which a Read or Write must end now, or nil. b has that call's deadline.
 func (c *conn) failure(b *blocked) error {
 	switch {
 	case c.closed:
@@ -171,7 +171,8 @@ func (c *conn) Write(p []byte) (written int, _ error) {
 			return written, &net.OpError{Op: "write", Net: "tcp", Addr: c.peer.addr, Err: err}
 		case c.host.paused || c.room() == 0:
 			c.block(&c.writer)
-		case c.peer.closed: // as in TCP, only a later write fails
+		case c.peer.closed:
+			// The peer has closed. As in TCP, this write seems to succeed, and only a later write fails.
 			c.refused = true
 			return len(p), nil
 		default:

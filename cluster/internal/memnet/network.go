@@ -22,8 +22,8 @@ type Link struct {
 	Cut bool
 	// Reject refuses new connections, as a firewall does.
 	Reject bool
-	// Delay is added to the transit time of every connection. Each connection also adds its own fixed fraction of
-	// Spread.
+	// Delay is added to the transit time of every connection. Spread makes connections differ: each adds a further
+	// delay from 0 to Spread, which stays the same for that connection.
 	Delay, Spread time.Duration
 	// Loss is the probability that a write must be retransmitted, which delays its connection by 0.2 to 1 s.
 	Loss float64
@@ -31,7 +31,8 @@ type Link struct {
 	Rate int
 }
 
-// delay returns the transit time of one write on a connection with the given share of the spread.
+// delay returns the transit time of one write. share, from 0 to 1, is the fraction of l.Spread that the write's
+// connection adds.
 func (l Link) delay(share float64) time.Duration {
 	d := Latency + rand.N(Latency/10) + l.Delay + time.Duration(share*float64(l.Spread))
 	if l.Loss > 0 && rand.Float64() < l.Loss {

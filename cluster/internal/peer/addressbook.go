@@ -21,7 +21,8 @@ type AddressBook struct {
 	routes    map[raft.ServerID]route
 }
 
-// route has the address at which to dial a member next. It is valid while the configured address stays the same.
+// route is the choice of where to dial a member next, addr. The choice is valid only while the member's address in the
+// Raft configuration still equals configured.
 type route struct{ configured, addr string }
 
 // Announced returns the address that a node has announced, or that its followers have reported for it, or "".
@@ -34,9 +35,9 @@ func (b *AddressBook) Announced(id raft.ServerID) string {
 // Learn records an address of a node.
 func (b *AddressBook) Learn(id raft.ServerID, addr string) { b.announce(id, addr, nil) }
 
-// announce records the address that a node gave in a handshake. If that is the configured address, it does not replace
-// an address that was announced earlier: a node and a copy of it connect alternately, and the leader must see the
-// second address to detect the copy.
+// announce records the address that a node gave in a handshake, with one exception: a member's configured address does
+// not replace a different address that was announced earlier. If a second process runs on a copy of the member's data
+// directory, the two connect alternately. The leader must see the copy's address to detect it.
 func (b *AddressBook) announce(id raft.ServerID, addr string, members member.List) {
 	m, _ := members.Find(member.NodeID(id))
 	b.mu.Lock()

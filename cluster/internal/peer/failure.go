@@ -29,8 +29,8 @@ const (
 // Failure explains why a peer is unreachable. The zero value means that no failure is known.
 type Failure struct {
 	Cause string
-	// Detail is a clause in which "it" is the peer. It names this node, because users also read the clause on other
-	// nodes.
+	// Detail describes the failure in a short clause, which calls the peer "it". The clause refers to this node by its
+	// ID, not as "this node", because users also read it in the output of other nodes.
 	Detail string
 	// Outdated means that the peer responds, but is too old to take part. Version is then the release that the peer
 	// reports.

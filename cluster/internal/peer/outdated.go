@@ -20,9 +20,10 @@ func (e outdatedError) Error() string {
 		e.node, cmp.Or(e.version, "an unknown version"), version.Oldest, version.UpgradeAdvice)
 }
 
-// checkRelease returns an outdatedError if s is from a node that is too old. A version that is not a release number
-// counts as too old: the first two releases report any text that their build has set. A program that embeds a node may
-// set such a text too. If this node's own version is such a text, the node refuses no peer.
+// checkRelease returns an outdatedError if s is from a node whose release is too old. A version that is not a release
+// number counts as too old, because the first two releases report whatever text their build has set.
+//
+// If this node's own version is not a release number, as in some programs that embed a node, it refuses no peer.
 func (n *Network) checkRelease(s Status) error {
 	if version.TooOld(s.Version) && !version.TooOld(n.cfg.Version) {
 		return outdatedError{member.NodeID(s.ServerID), s.Version}
@@ -30,9 +31,9 @@ func (n *Network) checkRelease(s Status) error {
 	return nil
 }
 
-// explainRefusal returns the Status for an outdated member that queries this node. Its Reason is why, so that the
-// member's own list of nodes shows the advice too. The Status has no log, state or feature level, so the member cannot
-// base any decision on it.
+// explainRefusal returns the Status that this node sends to a member whose release is too old. The error why becomes
+// its Reason, so that the old member shows that advice in its own list of nodes. The Status has no log, state or
+// feature level, so the old member cannot base any decision on it.
 func (n *Network) explainRefusal(own member.Identity, why error) Status {
 	s := n.self(own)
 	s.FeatureLevel, s.Initial, s.Reason = 0, nil, why.Error()

@@ -51,19 +51,22 @@ type Status struct {
 	CommitIndex  uint64 `json:"commit_index,omitempty"`
 	AppliedIndex uint64 `json:"applied_index,omitempty"`
 	Digest       uint64 `json:"digest,omitempty"` // the digest of the state at AppliedIndex
-	// TrustGainedIn is the term of the last serving leader with which this process has caught up, or 0 if its log may
-	// lack committed entries that it once had.
+	// TrustGainedIn is the term of the last serving leader with which this process has caught up. It is 0 if the node
+	// may lack committed entries that it once had, as after every restart, which could be from an earlier copy of its
+	// disk.
 	TrustGainedIn uint64 `json:"caught_up_in,omitempty"`
-	// History has the committed entries that identify the node's branch of the log, and LastEntry is the end of its
-	// log. A quarantined node reports neither.
+	// History has a few committed entries, from which other nodes can tell whether this node's log has diverged from
+	// theirs. LastEntry is the end of the log. A node that is quarantined for divergence reports neither.
 	History   member.History `json:"history,omitempty"`
 	LastEntry member.Entry   `json:"last_entry,omitzero"`
 	// WouldDiscard means that the log ends with requests that this process appended as a leader, and has not committed.
+	// If it won an election that may follow a restore of storage, it would discard them instead of committing them.
 	WouldDiscard bool `json:"would_discard,omitempty"`
 	// FirstUncommitted is the first entry that this process appended as a leader, and has not committed.
 	FirstUncommitted member.Entry `json:"first_uncommitted,omitzero"`
-	// MayCommit is the highest index that this process, as a leader, could still commit without sending another request
-	// to a follower. It is 0 once the process has stepped down.
+	// MayCommit is the highest index that a follower has acknowledged to this leader, or has been sent on its
+	// replication stream. The leader could still commit that far without sending anything more. It is 0 unless the
+	// process leads.
 	MayCommit uint64 `json:"may_commit,omitzero"`
 	Healthy   bool   `json:"healthy,omitempty"`
 	Reason    string `json:"reason,omitempty"` // why the node is unhealthy, or a warning
@@ -72,7 +75,8 @@ type Status struct {
 	ClusterWarning string `json:"cluster_warning,omitempty"`
 	// Unreachable lists the voters that do not respond to this node, by node ID.
 	Unreachable []string `json:"unreachable,omitempty"`
-	// Paused means that the node does not count toward a majority for grants.
+	// Paused means that the node is set to refuse grants, as during a recovery. The cluster issues tokens and sequence
+	// values only while a majority of the voters is not paused.
 	Paused bool `json:"paused,omitempty"`
 	// RefusedSequences has some of the sequences that the node was asked for during a pause.
 	RefusedSequences RefusedSequences `json:"refused_sequences,omitempty"`
@@ -82,7 +86,8 @@ type Status struct {
 	FilesDisappeared bool `json:"files_disappeared,omitzero"`
 	// SlowDisk means that the node warns about the latency of its writes.
 	SlowDisk bool `json:"slow_disk,omitempty"`
-	// Withheld says, by node ID, why a leader does not yet transfer leadership to each voter that priorities prefer.
+	// Withheld is set by a leader. For each voter with a higher --leader-priority, by node ID, it says why the leader
+	// does not transfer leadership to that voter yet.
 	Withheld map[string]Withheld `json:"withheld,omitempty"`
 	// Conflict is the latest sign of split brain that the node knows of.
 	Conflict *Conflict `json:"called,omitempty"`
@@ -99,7 +104,8 @@ func (s Status) Clock() time.Time { return time.UnixMilli(s.WallMS).Add(time.Sin
 type RefusedSequences struct {
 	Starts  []string `json:"starts,omitempty"`
 	Unknown []string `json:"unknown,omitempty"` // unknown sequences whose values were requested
-	// Overflowed means that Starts was full, and lacks a sequence whose start could repeat values.
+	// Overflowed means that Starts is incomplete. The list was full when the node refused to start another sequence
+	// that could repeat values.
 	Overflowed bool `json:"overflowed,omitzero"`
 }
 
@@ -147,8 +153,8 @@ func (n *Network) self(own member.Identity) Status {
 		Paused:       n.cfg.Paused != nil && n.cfg.Paused(),
 	}
 	withdrawn := own.Refused != "" || n.cfg.OnlyJoins != nil && n.cfg.OnlyJoins()
-	// A node that must not form a cluster hides its --initial-cluster, or the listed nodes could form a cluster with
-	// it.
+	// Only an empty node that may form a cluster reports its --initial-cluster. The other nodes in that list take the
+	// report as consent to form a cluster with this node.
 	if !s.HasState && !withdrawn {
 		s.Initial = n.cfg.InitialCluster
 	}

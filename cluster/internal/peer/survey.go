@@ -42,8 +42,8 @@ func (p *Monitor) noteOutcome(m member.Member, asked time.Time, o outcome) {
 
 // Survey queries members now, and returns the statuses of those that respond, by node ID. members includes this node.
 //
-// It waits for a member until the member has been silent for timeout while a majority responded. Earlier polls and
-// surveys count toward that time, so a member that is down delays only one survey, not every survey.
+// It waits for at most timeout. Once a majority has responded, it counts a silent member's timeout from when that
+// member's silence began in earlier queries. So a member that is down delays only one survey, not every survey.
 func (p *Monitor) Survey(ctx context.Context, members member.List, timeout time.Duration) map[string]Status {
 	asked := time.Now()
 	var queries sync.WaitGroup
@@ -75,8 +75,9 @@ func (p *Monitor) Survey(ctx context.Context, members member.List, timeout time.
 	return p.AllSince(members, asked)
 }
 
-// silentSince returns since when every query of the pending members has timed out, while the same processes responded
-// for the others. It returns the current time if the latest queries had other outcomes.
+// silentSince returns when the current situation began: every query of a pending member has timed out, and every member
+// in responded has responded without a restart. It returns the current time if the latest queries do not fit that
+// description.
 func (p *Monitor) silentSince(pending member.List, responded map[string]Status) (since time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

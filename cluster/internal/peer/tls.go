@@ -92,7 +92,8 @@ func CheckOwnCertificate(config *tls.Config, nodeID, addr string) error {
 			options.Intermediates.AddCert(c)
 		}
 	}
-	// Verify stops at a leaf that is not valid at CurrentTime.
+	// If the certificate is not valid yet, verify it as of the start of its validity. Verify would otherwise stop at
+	// that error, and check nothing else.
 	if now := time.Now(); now.Before(pair.Leaf.NotBefore) {
 		options.CurrentTime = pair.Leaf.NotBefore
 	}

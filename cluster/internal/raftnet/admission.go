@@ -11,18 +11,19 @@ import (
 	"github.com/highwater/highwater/cluster/internal/task"
 )
 
-// This file applies trust to a leader that is already elected. While a leader is suspended, the others can elect a
-// successor, and then be restored from copies that still follow the first leader. Raft's timer would depose that
-// leader, but may not have run. So a leader sends nothing to a process until it has admitted it, for one of these
-// reasons:
+// This file keeps a replaced leader from serving again with followers that were restored from earlier copies. While a
+// leader's machine is suspended, the others can elect a successor, and then be restored from copies that still follow
+// the old leader. Raft's timer would depose the old leader, but may not have run. So a leader sends nothing to another
+// node's process until it has admitted that process, which takes one proof that it has forgotten no later leader:
 //
-//   - The process is trusted, so it would remember a later term.
-//   - This node reached it in an earlier term. The election then came after its start, and trust.go applies.
-//   - A quorum has accepted heartbeats that were sent after its start. All of those nodes were admitted, so there was
-//     no later leader for it to forget.
+//   - The process is trusted: it is sure to have everything that it ever stored, including any later term.
+//   - This node reached the process in an earlier term. This node's election then came after the process started, so
+//     the rules for elections in trust.go cover it.
+//   - A quorum has accepted heartbeats that were sent after the process started. All nodes of that quorum were
+//     admitted, so there was no later leader for the process to forget.
 //
 // No connection outlives its process, so the rule is applied to connections. It thus covers every kind of request, and
-// followers of every release. A leader that cannot admit a quorum loses its contact with them, and steps down.
+// followers of every release. A leader that cannot admit a quorum loses contact with its followers, and steps down.
 
 // process is another node from one start to its exit, as identified by its run ID.
 type process struct {
@@ -34,7 +35,8 @@ type process struct {
 	admitted atomic.Bool
 }
 
-// admittingLayer dials connections on which a leader writes only to an admitted process.
+// admittingLayer dials connections that hold back a leader's requests until the receiving process is admitted, which
+// means that it is known not to have forgotten a later leader.
 type admittingLayer struct {
 	raft.StreamLayer
 	transport *Transport
@@ -54,9 +56,11 @@ type admittingConn struct {
 	process   *process
 }
 
-// Write delays a leader's request until the receiving process is admitted, and lets a candidate's request through. It
-// decides by the request's first byte, not by this node's state, which may have changed since Raft made the request. A
-// candidate's request fits one write, so every write before the admission starts a request.
+// Write delays a leader's request until the receiving process is known not to have forgotten a later leader (see
+// admit). Requests for votes and pre-votes pass at once.
+//
+// Write tells them apart by the first byte, not by this node's state, which may have changed since Raft made the
+// request. That byte is always the start of a request until admit has succeeded, because a vote request fits one write.
 func (c *admittingConn) Write(b []byte) (int, error) {
 	if len(b) > 0 && b[0] != requestVoteRPC && b[0] != requestPreVoteRPC {
 		if err := c.transport.admit(c.process); err != nil {
@@ -84,7 +88,8 @@ func (t *Transport) processOf(s peer.Status) *process {
 	return f.process
 }
 
-// admit waits until p is admitted. It fails if this node stops leading first.
+// admit waits until this leader knows that p, which may have started on an earlier copy of its disk, has forgotten no
+// later leader. It fails if this node stops leading first.
 func (t *Transport) admit(p *process) error {
 	r := t.raft()
 	if p.admitted.Load() || r == nil {

@@ -10,9 +10,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// appendConn is the client's end of a connection with several appends in flight. One goroutine may send while another
-// receives. The server is raft.NetworkTransport, which responds in order. Its own client for this purpose gives
-// requests of all sizes the same deadline.
+// appendConn is the client's end of a connection with several AppendEntries requests in flight. One goroutine may send
+// while another receives. The server is raft.NetworkTransport, which responds in order. Raft's own pipelining client is
+// not used, because it gives requests of all sizes the same deadline.
 type appendConn struct {
 	net.Conn
 	buffer  *bufio.Writer

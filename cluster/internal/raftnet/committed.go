@@ -12,8 +12,9 @@ import (
 )
 
 // Raft assumes that no node forgets what it has stored. If a majority is restored from earlier copies, it elects a
-// leader that lacks committed entries. The log then has two branches, which share no term (trust.go), and Raft would
-// overwrite either with the other. The transport refuses such requests instead.
+// leader that lacks committed entries. The log then has two branches, the old continuation and the new one, which share
+// no term (trust.go). Raft would overwrite either branch with the other. So the transport refuses a leader's requests
+// if they contradict this node's committed entries.
 
 // branch has what the transport keeps in order to refuse leaders whose logs contradict its committed entries.
 type branch struct {
@@ -36,7 +37,8 @@ func (t *Transport) Refuses(term uint64) bool {
 	return term != 0 && term == t.branch.refusedTerm.Load()
 }
 
-// history brings the store's History up to Raft's commit index, and returns it.
+// history returns the summary of this node's committed entries that nodes compare to detect diverged logs. It first
+// brings that summary up to Raft's commit index.
 func (t *Transport) history() member.History {
 	if r := t.raft(); r != nil {
 		_ = t.store.Commit(r.CommitIndex()) // a failed write stops the node
@@ -44,8 +46,9 @@ func (t *Transport) history() member.History {
 	return t.store.History()
 }
 
-// refuseOtherBranch responds with an error to a request from another branch of the log, and reports whether it did.
-// Handshakes compare histories too, but a connection can be older than the branch.
+// refuseOtherBranch responds with an error to a request from a node whose log contradicts this node's committed
+// entries, and reports whether it did. The handshake makes the same check, but the logs may have diverged since the
+// connection was opened.
 func (t *Transport) refuseOtherBranch(rpc raft.RPC) (refused bool) {
 	switch req := rpc.Command.(type) {
 	case *raft.RequestPreVoteRequest:
@@ -66,13 +69,15 @@ func (t *Transport) refusesLeader(term uint64, contradicts func() bool) bool {
 	if r == nil {
 		return false
 	}
-	// The term is checked before and after the comparison, because an outdated leader's log may differ harmlessly.
+	// Remember to refuse this leader if its log contradicts this node's committed entries. Only a current leader
+	// counts, because an outdated leader's log may differ harmlessly. The term is checked twice, because it can rise
+	// during the comparison.
 	if term >= r.CurrentTerm() && contradicts() && term >= r.CurrentTerm() {
 		t.branch.refusedTerm.Store(term)
 	}
-	// Without a leader, also refuse a sender with a lower term instead of letting Raft respond. Raft's response would
-	// depose the sender, which may lead a majority that was restored from earlier copies. A sender that is merely
-	// outdated loses its quorum even without that response.
+	// While this node knows no leader, also refuse a sender whose term is below that of this node's committed entries.
+	// The sender may lead a majority that was restored from earlier copies, and Raft's own response, with the higher
+	// term, would depose it. A sender that is merely outdated loses its quorum even without that response.
 	leader, _ := t.Leader()
 	return t.Refuses(term) || leader == "" && term < min(r.CurrentTerm(), t.store.History().Last().Term)
 }
@@ -86,7 +91,8 @@ func (t *Transport) contradicts(entries []*raft.Log) bool {
 	history := t.history()
 	return slices.ContainsFunc(entries, func(e *raft.Log) bool {
 		own, ok := t.stored(e.Index)
-		// Compare the data too: in logs that v0.4.0 and older wrote, two branches can have the same term.
+		// Entries with the same index and term should be identical, but compare their data anyway. v0.4.0 and older
+		// could use a term again after a restore of storage, for different entries.
 		if ok && own.Term == e.Term {
 			return own.Type == raft.LogCommand && !bytes.Equal(own.Data, e.Data)
 		}

@@ -10,22 +10,25 @@ import (
 	"github.com/highwater/highwater/cluster/internal/member"
 )
 
-// A leader that is cut off still appends requests to its own log, while its successor issues the tokens that they would
-// get. If the other nodes are then restored, that log wins the untrusted election, and those requests are applied
-// before the floor can advance. So the winner of such an election first discards them.
+// A leader that is cut off still appends requests to its own log, while its successor issues the tokens that those
+// requests would get. Suppose that the other nodes are then restored from earlier copies. The old leader's log wins the
+// next election, and its requests are applied before the floor can advance, which repeats those tokens. So the winner
+// of an election that may follow a restore (an untrusted election) first discards its uncommitted requests.
 //
-// Only the process that appended an entry can do that, because only it knows that it never committed the entry. No later
-// leader has committed it either, unless a rollback has lost that leader's entries: they would have cost this node the
-// election.
+// Only the process that appended an entry can discard it, because only that process knows that it never committed the
+// entry. If a later leader had committed the entry, this node would have lost the election to a log with that leader's
+// entries, unless a restore has erased them.
 
 // ownEntries has the entries at the end of the log that this process has appended as a leader.
 type ownEntries struct {
 	mu sync.Mutex
-	// entries is empty, or consecutive up to the log's last entry, counting a write in progress. No other leader has
-	// changed the log since the first of them was appended. The entries at the front may be committed.
+	// entries has consecutive entries that this process has appended as a leader, up to the end of the log, including a
+	// write in progress. The oldest may be committed by now. It is emptied when another leader changes the log.
 	entries []*raft.Log
 
-	discardedIn atomic.Uint64 // the last term whose first write, as returned by discard, has been stored
+	// discardedIn is the last term in which this node has discarded its uncommitted requests, if any, and stored the
+	// term's first entries.
+	discardedIn atomic.Uint64
 }
 
 func (o *ownEntries) add(entries []*raft.Log, committed uint64) {
@@ -70,20 +73,23 @@ func (t *Transport) FirstUncommitted() member.Entry {
 	return member.Entry{}
 }
 
-// WouldDiscard reports whether this node would discard entries if it won an untrusted election. A node with the same
-// log would commit them. Raft must be running.
+// WouldDiscard reports whether the log ends with requests that this process appended as a leader and did not commit. If
+// it won an election that may follow a restore of storage, it would discard them. Another node with the same log would
+// commit them, because it cannot know that they are uncommitted. Raft must be running.
 func (t *Transport) WouldDiscard() bool { return len(t.discardable()) > 0 }
 
-// awaitsDiscard reports whether this node has won an untrusted election, and has not completed that term's first write.
+// awaitsDiscard reports whether this node has won an election that may follow a restore of storage, and has not
+// completed the new term's first write. That write replaces the node's uncommitted requests; see discard.
 func (t *Transport) awaitsDiscard() bool {
 	r, term := t.raft(), t.trust.term.Load()
 	return t.own.discardedIn.Load() != term && r != nil && r.CurrentTerm() == term && r.State() == raft.Leader
 }
 
-// discard deletes the discardable entries, and returns what must be stored instead of first, the first write of a term.
+// discard deletes from the log the requests that this process appended in an earlier term and did not commit. first has
+// the entries that Raft is about to write as the new leader, and the result must be stored in their place.
 //
-// Raft has already numbered that write, so a no-op of the new term takes the place of each command. A change of the
-// members stays, because Raft already follows it.
+// Raft has already given first its indexes, so the result fills the gap with a no-op of the new term for each deleted
+// request. A change of the members is kept, because Raft already uses that configuration.
 func (t *Transport) discard(first []*raft.Log) ([]*raft.Log, error) {
 	entries := t.discardable()
 	if len(entries) == 0 {

@@ -14,10 +14,10 @@ import (
 	"github.com/highwater/highwater/internal/quorum"
 )
 
-// An early election replaces a leader whose process is gone without waiting for Raft's timeout. Each follower finds
-// that out for itself, and grants a pre-vote only on its own evidence. A candidate with a quorum of pre-votes then
-// sends TimeoutNow to its own Raft. The votes that follow are Raft's, so wrong evidence can cost an election, but not
-// safety.
+// An early election replaces a leader whose process is gone, without waiting for Raft's timeout. Each follower checks
+// for itself that the leader is gone, and only then grants a pre-vote early. A candidate with a quorum of pre-votes
+// sends TimeoutNow to its own Raft, which starts an ordinary election. So a wrong finding can cause a needless
+// election, but cannot break safety.
 
 // evidence is this node's own finding that the process that led in a term has exited or stopped leading.
 type evidence struct {
@@ -74,17 +74,18 @@ func (t *Transport) hasHungUp(ctx context.Context, leader raft.ServerID) bool {
 	return true
 }
 
-// holds reports whether e is recent, and no heartbeat has refuted it. A heartbeat that arrives just after e was found
-// does not count, because it may have been in transit.
+// holds reports whether e, this node's finding that the leader is gone, is still valid: it has not expired, and no
+// heartbeat has arrived since. A heartbeat just after the finding is ignored, because it may have been in transit.
 func (t *Transport) holds(e *evidence) bool {
 	return time.Now().Before(e.expires) && t.heardAt.Load().Before(e.found.Add(t.timeout/20))
 }
 
-// collectPreVotes asks for pre-votes while the leadership is vacant, and reports whether this node should campaign.
+// collectPreVotes asks the other voters for pre-votes for as long as vacant reports that the leader is gone. It reports
+// whether this node should campaign.
 //
-// With five voters, the second-best candidate can also get a quorum, and would split the vote. So a candidate waits a
-// little for each reachable voter that has not granted. The best candidate need not wait, and each worse one waits
-// longer.
+// A voter grants a pre-vote only to a candidate with a better log than its own. With five voters, the second-best
+// candidate can also get a quorum, and would split the vote. So after a quorum, a candidate waits a little for each
+// reachable voter that has not granted. The best candidate thus campaigns first.
 func (t *Transport) collectPreVotes(ctx context.Context, leader raft.ServerID, term uint64, vacant func() bool) bool {
 	voters := t.members().Voters()
 	if !voters.Has(t.id) {
@@ -122,9 +123,10 @@ func (t *Transport) collectPreVotes(ctx context.Context, leader raft.ServerID, t
 	return false
 }
 
-// retryPreVote asks a voter for its pre-vote until the voter grants it, because the voter may not yet have found out that
-// the leader is gone. It returns false if the voter is unreachable, or the pre-vote does not count for an election in
-// the very next term (see countsWithoutSkip).
+// retryPreVote asks a voter for its pre-vote until the voter grants it, because the voter may not yet have found out
+// that the leader is gone. It returns false if the voter is unreachable, or vacant no longer holds. It also returns
+// false if either node may have been restored from an earlier copy, which requires a slower election; see
+// countsWithoutSkip.
 func (t *Transport) retryPreVote(ctx context.Context, voter member.Member, term uint64, vacant func() bool) bool {
 	for pause := time.Millisecond; vacant(); pause = min(2*pause, t.timeout/20) {
 		last := t.store.LastEntry()
@@ -140,11 +142,12 @@ func (t *Transport) retryPreVote(ctx context.Context, voter member.Member, term 
 	return false
 }
 
-// preVoteEarly adapts a request for an early election, so that Raft grants it only if the candidate is better than this
-// node: its log is longer, or as long and its ID lower. It returns false if the request must be refused.
+// preVoteEarly prepares a pre-vote request for Raft if this node has found that the leader's process is gone. Raft then
+// grants it without waiting for its timeout, but only to a better candidate than this node: one whose log is longer, or
+// as long and whose ID is lower. All followers notice a crash together, and a split vote would cost a whole timeout.
 //
-// All followers notice a crash together, and a split vote would cost a whole timeout. A voter without evidence grants a
-// pre-vote only once its own timeout has passed.
+// It returns false if the request must be refused. If this node has not found the leader gone, the request is
+// unchanged.
 func (t *Transport) preVoteEarly(r *raft.Raft, req *raft.RequestPreVoteRequest) bool {
 	e := t.evidence.Load()
 	if e == nil || req.Term != e.term+1 || !t.holds(e) {

@@ -15,10 +15,10 @@ import (
 const automaticMark = "automatic"
 
 // HandOver waits until a follower has the whole log, then tells it to campaign. The caller must append no entries until
-// the election is over, or the follower loses the election. Unless automatic is set, the follower calls its
-// Transport.Chosen.
+// the election is over, or the follower loses the election. automatic means that no operator asked for the transfer.
+// Otherwise, the follower's Transport.Chosen is called.
 //
-// It replaces Raft's LeadershipTransfer, which blocks forever on its second attempt at an unresponsive follower
+// HandOver replaces Raft's LeadershipTransfer, which blocks forever on its second attempt at an unresponsive follower
 // (v1.7.3, leadershipTransfer). Raft then refuses every entry, even in later terms.
 func (t *Transport) HandOver(ctx context.Context, id raft.ServerID, addr raft.ServerAddress, automatic bool) error {
 	r, f := t.raft(), t.follower(id)

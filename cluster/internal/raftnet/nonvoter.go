@@ -9,10 +9,11 @@ import (
 	"github.com/highwater/highwater/cluster/internal/task"
 )
 
-// A node that has no vote in its own configuration never campaigns (v1.7.3, runFollower), yet refuses candidates with a
-// shorter log. Those candidates may still count the node as a voter: they lack its removal, or have a promotion that a
-// later leader lost. If they need its vote, nobody is elected. So such a node gets only committed entries, which a
-// voter in every quorum has too.
+// Nonvoters and removed nodes get only committed entries, because an uncommitted entry could block all elections. A
+// node that has no vote in its own configuration never campaigns (v1.7.3, runFollower), yet refuses candidates with a
+// shorter log. A candidate may still count that node as a voter, if it lacks the node's removal, or has a promotion
+// that a later leader lost. If the candidates need its vote, nobody is elected. Committed entries are harmless, because
+// a voter in every quorum has them too.
 
 // withhold delays a request to a nonvoter or a removed node until its entries are committed.
 func (t *Transport) withhold(id raft.ServerID, req *raft.AppendEntriesRequest) error {

@@ -22,8 +22,8 @@ func transferTime(bytes int) time.Duration { return time.Duration(bytes) * time.
 func (t *Transport) LimitAppends(bytes int) { t.maxBytes = min(bytes, maxAppendBytes) }
 
 // fitAppend returns the leading entries that fill limit bytes, or all entries if they are smaller. full reports whether
-// the limit was reached. Raft limits only the number of entries. Shortening its request is safe, because it continues
-// after the last entry that the request has when the call returns.
+// the limit was reached. Raft itself limits only the number of entries in a request. The transport can safely shorten a
+// request in place, because Raft reads it again after the call, and continues after its last remaining entry.
 func fitAppend(entries []*raft.Log, limit int) (_ []*raft.Log, full bool) {
 	size := 0
 	for i, entry := range entries {

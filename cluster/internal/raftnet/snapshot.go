@@ -17,11 +17,12 @@ import (
 	"github.com/highwater/highwater/internal/hint"
 )
 
-// transferTimeout is how long an outgoing snapshot may make no progress. Raft writes 256 KiB at a time, which takes 2 s
-// on the slowest link, and the kernel can wait for room for several writes before it takes one.
+// transferTimeout is how long an outgoing snapshot may make no progress before the leader abandons it. One write can
+// block for several seconds: Raft writes 256 KiB at a time, which takes 2 s on the slowest supported link, and the
+// kernel may accept nothing until it has room for several writes.
 //
-// Behind a proxy with large buffers, a transfer that advances steadily can block its sender for much longer. So the
-// timeout doubles with each snapshot that is abandoned, up to maxDoublings times, until one arrives.
+// Behind a proxy with large buffers, a write can block for much longer although the transfer advances. So the timeout
+// doubles with each abandoned snapshot, up to maxDoublings times, until a snapshot arrives.
 const (
 	transferTimeout = 10 * time.Second
 	maxDoublings    = 5
@@ -90,7 +91,8 @@ func (t *Transport) abandonIfStalled(ctx context.Context, id raft.ServerID, addr
 	}
 }
 
-// historyIn returns the sender's history and the snapshot's last entry.
+// historyIn returns the committed entries that a snapshot's sender has listed in req.Peers, followed by the snapshot's
+// last entry. The receiver compares them with its own, to detect a diverged log.
 func historyIn(req *raft.InstallSnapshotRequest) (h member.History) {
 	if json.Unmarshal(req.Peers, &h) != nil {
 		h = nil
@@ -129,8 +131,9 @@ func (t *Transport) install(rpc raft.RPC, req *raft.InstallSnapshotRequest) bool
 	var responded bool
 	result, err := t.store.Snapshots.Install(req.LastLogIndex, req.LastLogTerm, func() bool {
 		if r := t.raft(); r != nil && req.Term >= r.CurrentTerm() {
-			// This node stops being trusted, because a snapshot does not show whether it includes every entry that the
-			// node had. A snapshot does not show its skips of terms either, so record those from the sender's history.
+			// The snapshot replaces the log, and may lack entries that this node once had, so the node stops being
+			// trusted (sure of its log). Also record where the snapshot's log skipped terms, which nodes compare to
+			// detect diverged logs. The snapshot does not show that, so it comes from the sender's history.
 			t.trust.lostIn.Store(req.Term)
 			covered := slices.DeleteFunc(historyIn(req), func(e member.Entry) bool { return e.Index > req.LastLogIndex })
 			if t.store.Commit(0, covered[:len(covered)-1]...) != nil {
@@ -156,8 +159,8 @@ func (t *Transport) install(rpc raft.RPC, req *raft.InstallSnapshotRequest) bool
 		}
 		rpc.Respond(&raft.InstallSnapshotResponse{Term: term, Success: true}, nil)
 	case result.Diverged && response.Error == nil:
-		// Stop the node, without acknowledging the snapshot. Until it restarts, Raft would vote by the last index of
-		// the discarded log.
+		// The snapshot has replaced a log that conflicted with it. Stop the node without acknowledging the snapshot,
+		// because until a restart, Raft would still compare candidates with the last index of the discarded log.
 		t.store.Fail(hint.With(errors.New("a received snapshot replaced a diverged log"), "start the node again"))
 		return false
 	default:

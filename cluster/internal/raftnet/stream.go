@@ -189,7 +189,8 @@ func (s *stream) sendNext(conn *appendConn) bool {
 		s.pausedUntil = time.Now().Add(pollInterval)
 		s.wake.Notify()
 	}
-	send := len(req.Entries) > 0 && s.sent == req.PrevLogEntry // otherwise Raft has sent entries meanwhile
+	// Drop the request if s.sent has moved while the log was read, because Raft itself has then sent entries.
+	send := len(req.Entries) > 0 && s.sent == req.PrevLogEntry
 	if send {
 		s.sent, s.sentTerm, s.bytes = lastIndexOf(&req), req.Entries[len(req.Entries)-1].Term, s.bytes+size
 		if s.inFlight = append(s.inFlight, sentAppend{s.sent, size, size >= room, time.Now()}); len(s.inFlight) == 1 {
@@ -238,8 +239,9 @@ func (s *stream) acknowledge() {
 	took := min(now.Sub(done.at)-f.roundTrip, now.Sub(s.ackedAt))
 	f.writes.add(took)
 	if s.backlogged(took - transferTime(done.bytes)) {
-		// Close the stream, and forget the earlier, faster writes. Raft's own request then overtakes the queued
-		// requests with a single write, and makes them harmless duplicates.
+		// The follower's disk has become too slow for the queued requests. Close the stream, so that Raft sends all
+		// their entries in one request, which needs a single write. The queued requests become harmless duplicates.
+		// Also forget the earlier, faster write times, which no longer describe the disk.
 		f.writes = samples{}
 		f.writes.add(took)
 		s.close()
@@ -264,9 +266,10 @@ func (s *stream) backlogged(write time.Duration) bool {
 	return len(s.inFlight) > 2 && time.Duration(len(s.inFlight))*each > 2*s.follower.roundTrip+maxBacklog
 }
 
-// isSpareFollower reports whether a follower whose log now ends at last is nearly current, and the quorum did not need it.
-// Pausing it lets its next entries share one message and one fsync. If another follower fails or slows down, a commit
-// waits for the rest of the pause, and this follower is no longer spare.
+// isSpareFollower reports whether a follower whose log now ends at last is nearly current, and its entries were
+// committed without it. The leader briefly pauses the stream to such a follower, so that its next entries share one
+// message and one fsync. If another follower fails or slows down meanwhile, one commit waits for the rest of the pause.
+// The quorum then needs this follower, so it is not paused again.
 func (t *Transport) isSpareFollower(last uint64) bool {
 	r := t.raft()
 	return last <= r.CommitIndex() && r.LastIndex() <= last+spareLag

@@ -24,11 +24,12 @@ const (
 
 // electionTimer tracks this node's rounds of pre-votes, in order to set the timeout of each election.
 type electionTimer struct {
-	mu       sync.Mutex
-	timeout  time.Duration               // Raft's current ElectionTimeout
-	preVote  *raft.RequestPreVoteRequest // the latest round, in which Raft sends the same request to every voter
-	granted  int                         // pre-votes in that round, including this node's
-	ordinary int                         // the granted pre-votes that are passed on to Raft; see countsWithoutSkip
+	mu      sync.Mutex
+	timeout time.Duration               // Raft's current ElectionTimeout
+	preVote *raft.RequestPreVoteRequest // the latest round, in which Raft sends the same request to every voter
+	granted int                         // pre-votes in that round, including this node's
+	// ordinary counts the granted pre-votes that allow an election in the very next term; see countsWithoutSkip.
+	ordinary int
 }
 
 // gaveUp reports whether Raft has begun a pre-vote for a later term. The caller holds e.mu.
@@ -42,16 +43,17 @@ func (t *Transport) electionTimeout(term, lastLogTerm uint64) time.Duration {
 	return t.timeoutAfter(failuresBefore(term, lastLogTerm))
 }
 
-// failuresBefore counts the elections that failed, or whose leaders this node has missed. Every leader begins with an
-// entry, so each term between lastLogTerm and term stands for such an election. A skip of terms carries the count in
-// the new term's remainder modulo member.TermStride.
+// failuresBefore counts the elections between lastLogTerm and term that failed, or whose leaders this node has missed.
+// Every leader begins with an entry, so each term without an entry stands for such an election. After a possible
+// restore of storage, a candidate jumps to a multiple of member.TermStride plus this count. So only the remainder of
+// term counts, not the skipped terms.
 func failuresBefore(term, lastLogTerm uint64) uint64 {
 	return max(min(term-min(term, lastLogTerm), term%member.TermStride), 1) - 1
 }
 
 func (t *Transport) timeoutAfter(failures uint64) time.Duration {
-	// The median is of writes to the log, and a term or a vote takes twice as long. During an election, the latest
-	// write is itself a term or a vote.
+	// Allow time for the election's writes of terms and votes. The median is mostly of log writes, which take half as
+	// long, so it is doubled. The latest write is not: during an election, it is itself a term or a vote.
 	median, latest := t.store.WriteLatency()
 	needed := max(t.timeout<<min(failures, 8), electionWrites*max(2*median, latest))
 	return max(t.timeout, min(needed, maxElectionTimeout))
@@ -67,9 +69,12 @@ func (t *Transport) beginPreVote(req *raft.RequestPreVoteRequest) {
 	}
 }
 
-// countPreVote counts a granted pre-vote. At a quorum of ordinary pre-votes (see countsWithoutSkip), it sets the election's
-// timeout. That must happen before Raft learns of the quorum, because Raft starts the timer before it stores its own
-// term and vote. At a quorum that includes other pre-votes, which Raft does not count, it starts campaignUntrusted.
+// countPreVote counts a granted pre-vote. ordinary means that the pre-vote allows an election in the very next term
+// (see countsWithoutSkip); Raft sees only those as granted. Once there is a quorum:
+//
+//   - If the ordinary pre-votes suffice, countPreVote sets the election's timeout. That must happen before Raft learns
+//     of the quorum, because Raft starts the timer before it stores its own term and vote.
+//   - Otherwise, the election may follow a restore of storage, and countPreVote starts campaignUntrusted.
 func (t *Transport) countPreVote(req *raft.RequestPreVoteRequest, ordinary bool) {
 	t.timer.mu.Lock()
 	defer t.timer.mu.Unlock()
@@ -110,7 +115,7 @@ func (t *Transport) campaignsIn(term uint64) bool {
 func (t *Transport) awaitsResult(next *raft.RequestPreVoteRequest) bool {
 	r, term := t.raft(), next.Term-1
 	if r == nil || term <= max(next.LastLogTerm, t.ledIn.Load()) {
-		return false // that election had a winner
+		return false // the current term has had a leader, so its election is over
 	}
 	// LastContact is when this node voted, because Raft counts a vote that it grants as contact.
 	return time.Since(r.LastContact()) < t.electionTimeout(term, next.LastLogTerm)

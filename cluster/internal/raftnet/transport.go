@@ -30,10 +30,13 @@ const (
 type Transport struct {
 	*raft.NetworkTransport
 	// Trusted reports whether this node is sure to have every entry and vote that it ever stored. MayCampaignUntrusted
-	// asks the other voters whether a log with that last entry should lead. Set both before Raft starts; see trust.go.
+	// is called before an election that needs a node which is not sure of that. It reports whether this node, whose log
+	// ends with last, may campaign, or must wait for a voter with a better log. Set both before Raft starts; see
+	// trust.go.
 	Trusted              func() bool
 	MayCampaignUntrusted func(last member.Entry) bool
-	// PeerTrusted reports whether the process that has sent a handshake is trusted. Set it before Raft starts.
+	// PeerTrusted reports whether the peer that sent a status is sure to have every entry and vote that it ever stored.
+	// Set it before Raft starts.
 	PeerTrusted func(peer.Status) bool
 	// Chosen is called when an operator transfers leadership to this node. Set it before Raft starts.
 	Chosen func()
@@ -182,9 +185,12 @@ func (t *Transport) pass(rpc raft.RPC) {
 	}
 }
 
-// passIf hands a request to Raft at a moment when Raft is idle and ok returns true, and waits until the request is
-// handled. It returns false if ok fails, or the transport is closed, before that moment. The request is not queued,
-// because it could then follow another candidate's request, and depose that candidate.
+// passIf hands a request that this node has made up to its own Raft, and waits until the request is handled. It polls
+// for a moment at which Raft is idle and ok returns true. It returns false if ok fails, or the transport is closed,
+// before that moment.
+//
+// The request is never queued, because ok could be outdated by the time Raft took it. It might then follow another
+// candidate's request, and depose that candidate.
 func (t *Transport) passIf(req any, ok func() bool) bool {
 	responses := make(chan raft.RPCResponse, 1)
 	for ok() {

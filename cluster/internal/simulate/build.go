@@ -12,9 +12,12 @@ import (
 	"github.com/highwater/highwater/internal/plant"
 )
 
-// build compiles the worker into dir. If -without is set, the worker includes the planted bugs that the flag can
-// select. If the edits in seededRuntime do not fit the toolchain, build fails for -replay and -twice. Any other search
-// gets Go's ordinary runtime, and unseeded says why.
+// build compiles the test binary that runs simulations into dir. If -without is set, the binary includes the deliberate
+// bugs that this flag can select.
+//
+// The binary normally gets a Go runtime that is patched to be deterministic (seededRuntime). If the patches do not fit
+// the toolchain, build fails for -replay and -twice. In other modes it uses the ordinary runtime, and unseeded says
+// why.
 func build(ctx context.Context, dir string, o options) (program string, unseeded, err error) {
 	program = filepath.Join(dir, "cluster.test")
 	compile := func(overlay plant.Overlay) error {
@@ -31,8 +34,8 @@ func build(ctx context.Context, dir string, o options) (program string, unseeded
 	}
 	overlay, unseeded := seededOverlay(ctx)
 	if unseeded == nil {
-		// Compiling can fail too: the edits may not fit, and Go refuses to overlay a toolchain that it has downloaded
-		// to the module cache.
+		// Try to compile with the patched runtime. That can fail although the patches were applied: they may not
+		// compile, and Go refuses to overlay files of a toolchain that it has downloaded to the module cache.
 		unseeded = compile(overlay)
 	}
 	if unseeded == nil {

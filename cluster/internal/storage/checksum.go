@@ -97,8 +97,9 @@ func decodeCandidate(stored []byte) ([]byte, error) {
 	return stored[:end], nil
 }
 
-// Raft checksums a snapshot's state, but not metaFile, which lists the members. The checksum file is missing
-// from snapshots written by older versions or just before a crash.
+// Raft checksums a snapshot's state, but not its metaFile, which lists the members. So this package stores a checksum
+// of metaFile in metaChecksumFile. That file is missing from snapshots written by older versions or just before a
+// crash.
 const (
 	metaChecksumFile = "meta.sum"
 	metaFile         = "meta.json"

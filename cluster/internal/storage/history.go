@@ -16,24 +16,27 @@ import (
 	"github.com/highwater/highwater/internal/durable"
 )
 
-// keptSkips is how many skips of terms a history covers. A history travels in every handshake.
+// keptSkips is how many of the log's most recent skips of terms (see member.TermStride) a History records. It is small
+// because every handshake carries the History.
 const keptSkips = 32
 
-// history is what the node knows about its branch of the log, even after compaction. Reading it needs no disk.
+// history summarizes the committed log in memory, even after compaction, so that nodes can detect logs that have
+// diverged after a restore of storage. It records each skip of terms: the large jump that an election makes if it may
+// follow a restore.
 //
-// A node stores a skip of terms before it acknowledges any request from the branch that follows the skip. If the
-// snapshot that came with the skip is not installed, TrimHistory can safely forget the skip: the node has acknowledged
-// nothing of that branch, and another branch may need the node for a quorum.
+// A node stores a skip before it acknowledges any entry or snapshot from after that skip. If the skip came with a
+// snapshot that is then not installed, TrimHistory forgets it. That is safe, because the node has acknowledged nothing
+// after the skip, and a leader with a different log may need the node for a quorum.
 type history struct {
 	changing  task.Lock
-	skips     member.History // the entries around each skip of terms, as stored
-	committed member.Entry   // the log has been searched for skips up to here
+	skips     member.History // the entries before and after each large jump in the log's terms, as on disk
+	committed member.Entry   // the last committed entry that has been checked for a jump in terms
 	known     atomic.Pointer[member.History]
 	last      atomic.Pointer[member.Entry]
 }
 
-// History returns the entries that identify the node's branch of the log, as of the last Commit. The caller must not
-// change the result.
+// History returns the few committed entries from which other nodes can tell whether this node's log has diverged from
+// theirs, as of the last call of Commit. The caller must not change the result.
 func (s *Store) History() member.History { return *s.history.known.Load() }
 
 // LastEntry returns the last entry of the log or, if that is later, the last entry in History.
@@ -51,12 +54,13 @@ func (s *Store) openHistory() error {
 	return s.TrimHistory()
 }
 
-// TrimHistory forgets the skips that came with a snapshot that was not installed. With them, the node would report a
-// longer log than it has, and refuse a leader that continues its log after a rollback or a recovery. No snapshot may be
-// in the middle of its installation.
+// TrimHistory removes from History the entries that were recorded for a received snapshot that was then not installed.
+// With them, the node would report a longer log than it has. It would also refuse a leader that continues the node's
+// real log after a rollback or a recovery. No snapshot may be in the middle of its installation.
 func (s *Store) TrimHistory() error {
 	var committed uint64
-	// Find the last entry of the history that the log has, because the recorded commit index can be lower.
+	// Find the last entry of the History that the log has, and keep everything up to it. The recorded commit index
+	// cannot serve as that limit, because it can be lower.
 	for _, e := range s.History() {
 		if s.entry(e.Index) == e {
 			committed = max(committed, e.Index)
@@ -102,8 +106,9 @@ func (s *Store) entry(index uint64) member.Entry {
 	return member.Entry{Index: index, Term: e.Term}
 }
 
-// Commit adds to History the log's entries up to index, which must be committed, and others, which are committed
-// entries that the log lacks. Any skip of terms among them is stored durably before Commit returns.
+// Commit updates History with the log's entries up to index, which must be committed. others are further committed
+// entries that the log lacks, such as those that a received snapshot covers. Each large jump in terms (see
+// member.TermStride) is stored durably before Commit returns.
 func (s *Store) Commit(index uint64, others ...member.Entry) error {
 	h := &s.history
 	h.changing.Lock()
@@ -126,7 +131,8 @@ func (s *Store) Commit(index uint64, others ...member.Entry) error {
 	return s.setSkips(all[max(0, len(all)-2*keptSkips):])
 }
 
-// setSkips stores the skips if they have changed, and publishes the history. The caller holds history.changing.
+// setSkips stores skips, the entries around each large jump in the log's terms, if they have changed. It then updates
+// the result of History. The caller holds history.changing.
 func (s *Store) setSkips(skips member.History) error {
 	h := &s.history
 	if !slices.Equal(skips, h.skips) {

@@ -38,7 +38,7 @@ func (s *Store) openLog(kind Kind, segmentBytes int) (*logStore, error) {
 		return nil, err
 	}
 	used, err := s.Stable.GetUint64(usedSegmentsKey)
-	if err == nil || isNotFound(err) { // older versions did not store the key
+	if err == nil || isNotFound(err) { // a missing usedSegmentsKey counts as 0: older versions did not store it
 		err = repairTail(path, segmentBytes, used)
 	}
 	if err != nil {
@@ -100,11 +100,12 @@ type logStore struct {
 
 // GetLog works around two cases in which Raft would stop replicating to a follower.
 //
-// A corrupt entry is reported as missing, so that a follower that needs it gets a snapshot.
+// A corrupt entry is reported as missing, so that a follower that needs it gets a snapshot instead.
 //
-// The entry just before the first is synthesized from a snapshot. A leader that missed a response resends the
-// entries after the snapshot. Raft then looks for the snapshot's last entry in the log, and would reject
-// every append until the next snapshot. The synthetic entry must never be replicated; see IsSynthetic.
+// The entry just before the log's first entry is made up from the index and term of a snapshot that ends there. A
+// leader that missed a response resends the entries after the snapshot. The follower's Raft then looks for the
+// snapshot's last entry in the log, and without it would reject every append until the next snapshot. The made-up entry
+// must never be replicated; see IsSynthetic.
 func (l *logStore) GetLog(index uint64, entry *raft.Log) error {
 	err := l.LogStore.GetLog(index, entry)
 	if errors.Is(err, errEntryChecksum) && l.store.replaceCorrupt(fmt.Sprintf("entry %d in %s", index, l.path), err) {

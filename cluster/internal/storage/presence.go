@@ -86,8 +86,9 @@ func (s *Store) CheckPresent() error {
 	return nil
 }
 
-// checkOpen is CheckPresent for some open files. The store checks an open file before it creates a file next to it,
-// because the new file could otherwise end up somewhere else.
+// checkOpen returns an error if one of the open files at paths has been deleted, replaced or truncated. The store calls
+// it before it creates a file next to an open one. If the directory was replaced, as by a late mount, the new file
+// would end up apart from the node's other files.
 func (s *Store) checkOpen(paths ...string) (err error) {
 	for _, path := range paths {
 		switch missing, replaced := s.open.changed(path); {

@@ -10,13 +10,12 @@ import (
 // usedSegmentsKey holds the ID of the last segment that received entries, plus one.
 var usedSegmentsKey = []byte("HighwaterLogSegments")
 
-// segments wraps raft-wal's segment files to record which are open, and for two faults.
+// segments wraps raft-wal's segment files. It records which are open, and works around two faults of raft-wal:
 //
-// raft-wal creates the next segment in the background and reports a failure only as "segment is sealed". The
-// write gate reports the real cause.
-//
-// raft-wal lists a segment before creating its file, so it silently recreates a missing last segment and accepts a
-// truncated one. To detect such a loss, the first append to each segment is recorded before it is acknowledged.
+//   - raft-wal creates the next segment in the background, and reports a failure only as "segment is sealed". So
+//     segments passes that operation through writeGate, which stops the node with the real cause.
+//   - raft-wal lists a segment before creating its file, so it silently recreates a missing last segment and accepts a
+//     truncated one. To detect such a loss, the first append to each segment is recorded before it is acknowledged.
 type segments struct {
 	types.SegmentFiler
 	store *Store
@@ -105,8 +104,9 @@ func (l segmentList) noteShort(list types.PersistentState) {
 	l.store.shortEnds.Store(ends)
 }
 
-// ShortSegments counts the mostly empty segments whose last entry is at from or later, and before to. raft-wal starts a
-// segment whenever the end of the log is deleted, and the previous one keeps its preallocated size. It does no I/O.
+// ShortSegments counts the mostly empty log segments whose last index is at least from, and less than to. Such segments
+// waste disk space: raft-wal starts a new segment whenever the end of the log is deleted, and the previous one keeps
+// its preallocated size. ShortSegments does no I/O.
 func (s *Store) ShortSegments(from, to uint64) (count int) {
 	for _, end := range s.shortEnds.Load() {
 		if from <= end && end < to {

@@ -62,8 +62,9 @@ func (s *Store) openSnapshots() error {
 		return err
 	}
 	s.Snapshots = &Snapshots{FileSnapshotStore: files, store: s, dir: path, Exclusive: make(task.Lock, 1), refused: task.NewSignal()}
-	// Discard each snapshot that is marked as received but not installed, unless the log's last index has changed
-	// since. An older version ignores the mark, and a changed log shows that such a version has used the snapshot.
+	// Discard each snapshot that was received from a leader but never installed. Its marker file names the log's last
+	// index at that time. If the index has changed since, keep the snapshot: an older version, which ignores the
+	// marker, has run and used it.
 	for _, mark := range s.Snapshots.marks() {
 		if filepath.Base(mark) == fmt.Sprint(receivedMark, s.end.last) {
 			s.logger.Warn("discarding a received snapshot that was not installed", "snapshot", filepath.Dir(mark))
@@ -109,7 +110,7 @@ func (s *Snapshots) Install(index, term uint64, install func() (failed bool)) (I
 	}
 	defer s.Exclusive.Unlock()
 	select {
-	case <-s.refused: // clear the signal: the leader's snapshot is no longer waiting
+	case <-s.refused: // clear any earlier signal for Refused, because this snapshot is accepted
 	default:
 	}
 	in := &Installation{index: index, term: term}

@@ -18,17 +18,17 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// repairTail fixes two states in which raft-wal v0.4.1 rejects every append with "segment is sealed". It runs
-// before the log is opened and changes nothing that was acknowledged.
+// repairTail fixes two states in which raft-wal v0.4.1 rejects every append with "segment is sealed". It runs before
+// the log is opened and changes nothing that was acknowledged. Both follow the append that fills a segment, which also
+// writes the segment's index and so closes (seals) the segment:
 //
-// The append that fills a segment also seals it, and the segment list is updated later in the background. If
-// the process exits in between, the next segment is never started. repairTail completes the update.
+//   - The process exited before the background update of the segment list, so the next segment is never started.
+//     repairTail completes the update.
+//   - The append was only partly written. raft-wal drops its entries, but still finds the index and takes the segment
+//     for sealed. repairTail zeroes everything after the last complete append.
 //
-// If that append was torn, raft-wal drops its entries but takes its index for a seal. repairTail zeroes
-// everything after the last commit.
-//
-// used is the value of usedSegmentsKey, or 0. A last segment that received entries must have some, and its
-// full size. An unused one that a full disk left short is recreated.
+// used is the value of usedSegmentsKey, or 0, and shows whether the last segment has received entries. If it has, an
+// empty or truncated segment is an error. Otherwise, a segment that a full disk left short is recreated.
 func repairTail(dir string, segmentBytes int, used uint64) error {
 	if !exists(filepath.Join(dir, walMetaFile)) {
 		return nil
@@ -135,11 +135,12 @@ func (c walCommit) corrupt(f io.ReaderAt) (bool, error) {
 	return sum.Sum32() != c.crc, err
 }
 
-// scanTail reads a segment by raft-wal's rules. The data ends at the first invalid frame, which must be
-// zeros. The final commit counts only if its checksum matches.
+// scanTail reads a segment by raft-wal's rules. The data ends at the first invalid frame, which must be zeros. Each
+// append ends with a commit frame that has its checksum. The last append counts only if that checksum matches, because
+// a crash may have interrupted it.
 //
-// A commit that is followed by more data was complete, so a mismatch there is an error. Otherwise raft-wal
-// would drop its acknowledged entries once the data after it is cleared.
+// An append that is followed by more data was complete, so a wrong checksum there is corruption, and an error. If it
+// were tolerated, raft-wal would drop that append's acknowledged entries once the later data is cleared.
 func scanTail(f io.ReaderAt, size int64) (_ walTail, err error) {
 	if size%walFrame != 0 {
 		return walTail{}, fmt.Errorf("size %d is not a multiple of %d", size, walFrame)
