@@ -6,10 +6,11 @@ import (
 	"sync"
 )
 
-// keptDigests is the least number of recent digests that a node keeps: over a second's worth at full rate.
+// keptDigests is the least number of recent digests (hashes of the state, one after each entry) that a node keeps for
+// comparison with other nodes. That is over a second's worth at the highest rate of entries.
 const keptDigests = 8192
 
-// digestAt is a state's digest after the entry at index.
+// digestAt is a node's digest, a rolling hash of its applied entries and their effects, after the entry at index.
 type digestAt struct{ index, digest uint64 }
 
 // verdict is the result of comparing another node's digest with this node's.
@@ -38,16 +39,17 @@ func (l *digestLog) add(d digestAt) {
 	l.recent = append(l.recent, d)
 }
 
-// reset replaces the recorded digests with that of an installed snapshot, because the entries in between were skipped.
+// reset forgets all recorded digests and records d, the digest of a snapshot that was just installed. The node has not
+// applied the entries that the snapshot skipped, so it has no digests for them.
 func (l *digestLog) reset(d digestAt) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.recent = append(l.recent[:0], d)
 }
 
-// compare compares another node's digest with this node's digest at the same index. Raft's own entries have no digest.
-// If the other node reports a digest at such an index, the verdict is that they differ: that node has applied an entry
-// that this node has not.
+// compare compares another node's digest with this node's digest at the same index. If this node has passed that index
+// without recording a digest, its entry there was internal to Raft, such as a no-op. The verdict is then that they
+// differ, because the other node has applied a command at that index.
 func (l *digestLog) compare(other digestAt) verdict {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -17,8 +17,8 @@ type metrics struct {
 	commits   prometheus.Histogram
 	requests  prometheus.Histogram
 	waits     prometheus.Histogram
-	// lastBackup is the time of the last backup. It is kept only in memory: a failed write would stop the node, and a
-	// backup is the way to rescue the state of a node whose disk has failed.
+	// lastBackup is the time of the last backup. It is not stored, because taking a backup must not write to disk. A
+	// backup is the way to rescue the state of a node whose disk has failed, and a failed write would stop that node.
 	lastBackup prometheus.Gauge
 }
 

@@ -53,8 +53,9 @@ const (
 	maxBackoff = 100 * time.Millisecond
 )
 
-// stallTimeout is how long a leader waits for one commit or one confirmation of its digest before it steps down, unless
-// the Raft timeout is long. Raft alone would let such a leader stay forever, because its heartbeats still succeed.
+// stallTimeout is how long a leader waits for one commit, or for a quorum to confirm that its state matches theirs,
+// before it steps down. A long Raft timeout extends it. Raft alone would keep a leader that makes no progress forever,
+// because its heartbeats still succeed.
 const stallTimeout = 5 * time.Second
 
 func (n *baseLayer) stallTimeout() time.Duration { return max(stallTimeout, 4*n.cfg.RaftTimeout) }
@@ -69,7 +70,8 @@ const surveyTimeout = 2 * time.Second
 
 // survey queries the other members in the list now, and returns the statuses of those that respond, by node ID.
 func (n *baseLayer) survey(members member.List) map[string]peer.Status {
-	// Count the other members, not all members: this node may be a nonvoter that is missing from a list of one voter.
+	// Return at once if there is nobody else to query. A list of one member is not such a case if this node is a
+	// nonvoter and the list has only the voter.
 	if len(members.Without(n.cfg.NodeID)) == 0 {
 		return nil
 	}

@@ -9,9 +9,10 @@ import (
 	"github.com/highwater/highwater/internal/hint"
 )
 
-// No node can tell a rehearsal of a rebuild from a real rebuild whose old cluster was only cut off. So the operator
-// says which it is, with Config.Replaces on every node. That setting is never stored, because a rehearsal's data
-// directory must be harmless under production's settings.
+// A rebuilt cluster tells the nodes of the cluster that it replaces to exit. A practice rebuild must not do that to
+// production, but no node can tell it from a real rebuild whose old cluster was only cut off. So the operator names the
+// replaced clusters, with Config.Replaces on every node. That setting is never stored, so that a data directory from a
+// practice rebuild stays harmless wherever it is started.
 
 // loadPredecessors collects the IDs of the clusters that this cluster replaces. It fails if Config.Replaces names the
 // node's own cluster.
@@ -24,8 +25,8 @@ func (n *baseLayer) loadPredecessors() error {
 	return nil
 }
 
-// identity returns the stored identity, with the predecessors added to its Replaces field. They are not added until the
-// node belongs to a cluster.
+// identity returns the stored identity. Once the node belongs to a cluster, its Replaces field also has n.predecessors,
+// the old clusters that this cluster is configured to replace.
 func (n *baseLayer) identity() member.Identity {
 	id := n.store.Identity()
 	if len(n.predecessors) > 0 && id.ClusterID != "" && !slices.Contains(n.predecessors, id.ClusterID) {

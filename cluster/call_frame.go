@@ -22,9 +22,9 @@ const (
 	maxSent      = 200_000          // the limit on outstanding requests on one connection
 )
 
-// noticeID is the ID of a notice: an outcome that the leader sends unasked when a queued acquire stops waiting. Its
-// data is the ID of that acquire, followed by the result. Request IDs start at 1, and nodes ignore unknown IDs, so
-// notices need no feature level.
+// noticeID marks a message that the leader sends to a follower without a request, when a queued acquire is granted or
+// stops waiting. Its data is the ID of that acquire, followed by the result. No request has this ID, so a node of an
+// older release ignores the message as a response to an unknown request.
 const noticeID = 0
 
 var (

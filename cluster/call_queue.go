@@ -24,9 +24,10 @@ const (
 
 var errQueueFull = limit.LeaderQueue.Reached(time.Second, maxQueued>>20)
 
-// callQueue holds calls for the proposer. Only the proposer may call take, hold and release.
+// callQueue holds the requests that wait on the leader to be put into a log entry. Only the proposer, the goroutine
+// that builds the entries, may call take, hold and release.
 //
-// If a caller gives up while its call still waits here or at a follower, the call is withdrawn.
+// If a caller gives up while its call still waits here or at a follower, the call is dropped without being proposed.
 type callQueue struct {
 	admit func(*call) *lease.Error // returns the reason to refuse a call, or nil
 	wake  task.Signal
@@ -35,7 +36,7 @@ type callQueue struct {
 	mu        sync.Mutex
 	closed    bool
 	ready     []*call
-	held      []*call // calls that issue tokens or values, delayed while granting is false
+	held      []*call // calls that issue tokens or sequence values, set aside while grants are suspended
 	granting  bool
 	weight    int                // the estimated bytes of the calls in ready and held
 	withdrawn map[forwarded]bool // the calls withdrawn since the last take
@@ -47,7 +48,8 @@ type forwarded struct {
 	id   uint64
 }
 
-// withdraw makes the next take drop a call, if it is still queued. Its sender expects no response.
+// withdraw cancels a follower's call whose caller has given up. If the call is still queued, the next take drops it
+// without a response.
 func (q *callQueue) withdraw(f forwarded) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

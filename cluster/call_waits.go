@@ -15,8 +15,8 @@ import (
 // waits tracks the queued acquires whose clients are connected to this node. Every node applies every entry, so this
 // node finds their results even if the leader's message about them is lost.
 type waits struct {
-	// unready tells the waiting requests that this node cannot serve. It is notified every keepaliveInterval, once the node
-	// has been unready for unreadyRounds such intervals.
+	// unready tells the queued acquires that this node cannot serve, so that their clients can retry on another node.
+	// It is notified every keepaliveInterval, once the node has been unready for unreadyRounds intervals.
 	unready   task.Broadcast
 	draining  chan struct{} // closed by drain, to end all waits before the node stops
 	drainOnce sync.Once
@@ -29,8 +29,9 @@ type wait struct {
 	id     lease.RequestID
 	ended  chan fsm.Result // receives the result of the wait; buffered
 	queued atomic.Bool     // the state machine has queued the request
-	// confirmed is the token that the leader has granted to the request, if this node has heard of the grant from a
-	// leader whose digest a quorum has confirmed.
+	// confirmed is the token of the request's grant, if this node has it from a leader whose state a quorum has
+	// checked. A grant that only a follower's own state shows must be verified first, because that state may have
+	// diverged.
 	confirmed task.Value[lease.Token]
 }
 
@@ -63,8 +64,8 @@ func (w *waits) ids() []lease.RequestID {
 	return slices.Collect(maps.Keys(w.held))
 }
 
-// settle delivers to the waiting requests the results that a log entry has produced. confirmed means that the results
-// come from the state of a leader whose digest a quorum has confirmed.
+// settle delivers to the queued acquires the results that a log entry has produced. confirmed means that the results
+// come from a leader whose state a quorum has checked, so a grant among them needs no further verification.
 func (w *waits) settle(settled []fsm.Settled, confirmed bool) {
 	if len(settled) == 0 {
 		return

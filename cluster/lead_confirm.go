@@ -13,9 +13,11 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// confirm waits until a quorum of the voters, counting this node, agrees with this node's digest at index or later.
-// confirmed is false if the proposer stops first. If askTrust is set, trusted reports whether such a quorum is also
-// trusted; see lead_floor.go.
+// confirm waits until a quorum of the voters, counting this node, has the same state as this node at index or later, as
+// their digests show. confirmed is false if the proposer stops first.
+//
+// If askTrust is set, trusted reports whether the nodes of such a quorum are also sure to have everything that they
+// ever stored. If they are not, the leader must advance the floor; see lead_floor.go.
 func (p *proposer) confirm(index uint64, askTrust bool) (confirmed, trusted bool) {
 	n := p.node
 	if voters := n.members().Voters(); len(voters) > 1 {
@@ -40,11 +42,13 @@ func (p *proposer) confirm(index uint64, askTrust bool) (confirmed, trusted bool
 	return false, false
 }
 
-// silentVoterWait is how long a leader whose digest is confirmed still waits to learn whether voters that seem to be
-// down are trusted. A voter that responds to polls may be far away, so the leader waits up to the Raft timeout for it.
+// silentVoterWait is how long a new leader waits for voters that seem to be down, once a quorum has confirmed its
+// state. Their responses could show that no storage was restored, which saves an advance of the floor. A voter that
+// responds to polls gets up to the Raft timeout instead, because it may be far away.
 const silentVoterWait = DefaultRaftTimeout
 
-// poll is one attempt of confirm, which ends after pollTimeout.
+// poll queries the voters for up to pollTimeout, to find a quorum that has this node's digest at index or later. Its
+// parameters and results are those of confirm, which repeats it.
 func (p *proposer) poll(voters member.List, index uint64, askTrust bool) (confirmed, trusted bool) {
 	n := p.node
 	ctx, cancel := context.WithTimeout(p.ctx, n.pollTimeout())
@@ -61,8 +65,8 @@ func (p *proposer) poll(voters member.List, index uint64, askTrust bool) (confir
 	}
 	var giveUp, checkSilence <-chan time.Time
 	for agreed < needed || askTrust && trustedVoters < needed && trustedVoters+len(pending) >= needed {
-		// The digest is confirmed, so limit the wait. The remaining voters matter only if they are trusted, which
-		// avoids a floor advance and its delay of grants.
+		// A quorum agrees with this node's state, so limit the wait for the other voters. They can only add up to a
+		// quorum that is sure of its logs, which would save advancing the floor and the pause in grants that follows.
 		if agreed >= needed && giveUp == nil {
 			giveUp, checkSilence = time.After(n.cfg.RaftTimeout), time.Tick(silentVoterWait)
 		}
@@ -88,7 +92,7 @@ func (p *proposer) poll(voters member.List, index uint64, askTrust bool) (confir
 // agreement says that a member has reported the same digest as this node has.
 type agreement struct {
 	node    string
-	trusted bool // whether the member's status shows it as trusted
+	trusted bool // the member is sure to have every entry and vote that it ever stored
 }
 
 // collectAgreement queries members until ctx is done. The returned channel gets one value for each member that has the
@@ -118,8 +122,8 @@ func (n *leadLayer) collectAgreement(ctx context.Context, members member.List, i
 	return agreed
 }
 
-// noMajority returns the error with which a leader refuses requests if no quorum has confirmed its digest for a whole
-// poll, and a voter's digest differs. Otherwise it returns nil.
+// noMajority returns the error with which a leader refuses requests while its state may be wrong: a voter's digest
+// differs from its own, and an attempt to have a quorum confirm its digest has timed out. Otherwise it returns nil.
 func (p *proposer) noMajority() *lease.Error {
 	differing := p.node.divergence.dissenters.Load()
 	if !p.unconfirmed.Load() || len(differing) == 0 {

@@ -11,15 +11,17 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// A new leader relies on its log only if a majority of the voters has gained trust; see the package comment. Each
-// committed entry was then stored by one of those voters, and all of them accept the leader's log. Otherwise the leader
-// advances the floor.
+// A new leader's log may lack issued tokens if nodes were restored from earlier copies. The leader can rule that out if
+// a majority of the voters is trusted, which means sure to have everything that it ever stored. One of those voters
+// then has each committed entry, and all of them accept the leader's log. Otherwise the leader advances the floor above
+// any tokens that may have been lost.
 
 // protectInterval is how often a serving leader checks whether the floor must advance.
 const protectInterval = 5 * time.Second
 
-// protectTokens advances the floor as far as the clocks allow, and records why that may not be enough. It runs before
-// the leader serves, and returns false if the proposer must stop.
+// protectTokens runs before a new leader serves, if the nodes' storage may have been rolled back. It advances the floor
+// to the automatic floor, so that no lost token is issued again. If the clocks make that impossible or doubtful, it
+// stores the reason as a warning. It returns false if the proposer must stop.
 func (p *proposer) protectTokens() bool {
 	n := p.node
 	done := p.watchStall()
@@ -39,7 +41,8 @@ func (p *proposer) protectTokens() bool {
 	if doubt != "" && !p.advanceDue {
 		calls = append(calls, ownCall(fsm.MarkUnprotected{Reason: doubt}))
 	}
-	// Time must not advance in this entry, or an expiry could grant an old token to a waiter first.
+	// Authority time must not advance in this entry. An expiring lease could otherwise pass to a waiter before the
+	// floor rises, with a token that may have been issued before.
 	if !c.majority || !p.commit(calls, func(time.Time) int64 { return p.info.Now }) {
 		return false
 	}
@@ -53,13 +56,16 @@ func (p *proposer) protectTokens() bool {
 	return true
 }
 
-// keepProtected runs while this node leads, and retries an advance of the floor that protectTokens could not complete.
-// It also advances the floor of an idle cluster, which would otherwise fall too far behind the clocks for the next
-// advance.
+// keepProtected keeps tokens safe from a rollback of storage while this node leads. It advances the floor in two cases:
+//
+//   - An advance was due after the election, but the clocks or the feature level did not allow it.
+//   - The cluster has been idle for weeks. Its tokens would otherwise fall so far behind the clocks that a leader
+//     refuses to advance the floor after a rollback; see maxFloorAdvance.
 func (p *proposer) keepProtected() {
 	n := p.node
 	if p.advanceDue {
-		// Try to raise the feature level now, so that the floor can advance before grants resume.
+		// AdvanceFloor is due, but needs a higher feature level. Try to raise the level now, so that the floor can
+		// advance before grants resume.
 		p.initLevel()
 	}
 	for ok := true; ok; ok = p.pause(protectInterval) {

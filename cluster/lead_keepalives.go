@@ -11,30 +11,32 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// The waiters of a dead node must leave their queues. Each node therefore claims its waiters: it regularly tells the
-// leader, outside the log, whose clients are still connected to it. The leader removes the unclaimed waiters. Claims
-// are frequent, and need no durability.
+// The waiters of a dead node must leave their queues. So each node regularly sends the leader a keepalive, which lists
+// the waiters whose clients are still connected to that node. The leader removes the waiters that no keepalive lists,
+// which its log calls "unclaimed". Keepalives bypass the Raft log, because they are frequent and need no durability.
 const (
-	// keepaliveInterval is the length of a round, in which each node claims its waiters once.
+	// keepaliveInterval is how often each node tells the leader which of its waiters still have a connected client.
 	keepaliveInterval = 500 * time.Millisecond
-	// maxMissedKeepalives is for how many rounds a waiter may stay unclaimed before it is removed. Counting rounds instead
-	// of time keeps a leader whose process was suspended from removing every waiter.
+	// maxMissedKeepalives is for how many keepalive intervals no node may report a waiter's client as connected, before
+	// the leader removes the waiter. The leader counts its own checks instead of elapsed time. Otherwise, a leader
+	// whose process was suspended would wake up and remove every waiter.
 	maxMissedKeepalives = int(lease.WaitAgainGrace / keepaliveInterval)
-	// unreadyRounds is for how many consecutive rounds of claims a node is unready before it tells its waiting clients
-	// that have idempotency keys to retry on another node. An ordinary election is shorter.
+	// unreadyRounds is for how many consecutive keepalive intervals a node must be unready before it tells its waiting
+	// clients to retry on another node. That applies only to requests with an idempotency key. An ordinary election
+	// takes less time.
 	unreadyRounds = 3
-	// maxAbandoned is the most waiters that one round removes, which keeps the log entry below maxEntry. The next round
-	// removes the rest.
+	// maxAbandoned is the most waiters that the leader removes in one log entry, which keeps the entry below maxEntry.
+	// Its next check for dead waiters removes the rest.
 	maxAbandoned = 50_000
 )
 
 // keepalives is the leader's record of when each waiter's node last said that its client is still connected.
 type keepalives struct {
-	dead atomic.Pointer[map[lease.RequestID]bool] // the waits that the last sweep found unclaimed
+	dead atomic.Pointer[map[lease.RequestID]bool] // the waiters to remove, as of the last check
 
 	mu    sync.Mutex
 	round int
-	seen  map[lease.RequestID]int // the round in which each wait was last claimed or first seen
+	seen  map[lease.RequestID]int // by waiter: the round of its last keepalive, or in which it was first seen
 }
 
 func (c *keepalives) record(data []byte) {
@@ -45,8 +47,8 @@ func (c *keepalives) record(data []byte) {
 	}
 }
 
-// missed starts a round of claims, and returns the waiters that no node has claimed for more than maxMissedKeepalives. own
-// has the waiters whose clients are connected to the leader itself.
+// missed counts one more keepalive interval, and returns the waiters that no keepalive has listed for more than
+// maxMissedKeepalives intervals. own has the waiters whose clients are connected to the leader itself.
 func (c *keepalives) missed(waiting []fsm.Request, own []lease.RequestID) (ids []lease.RequestID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,8 +71,8 @@ func (c *keepalives) missed(waiting []fsm.Request, own []lease.RequestID) (ids [
 	return ids
 }
 
-// sweepDeadWaiters finds, in each round, the waiters that no node claims, and has the proposer remove them. It runs until
-// the proposer stops.
+// sweepDeadWaiters regularly finds the waiters whose clients no node reports as connected, and has the proposer remove
+// them from their queues. It runs until the proposer stops.
 func (p *proposer) sweepDeadWaiters() {
 	n := p.node
 	for p.pause(keepaliveInterval) {
@@ -85,18 +87,21 @@ func (p *proposer) sweepDeadWaiters() {
 			p.keepalives.dead.Store(&dead)
 			p.queue.wake.Notify()
 		}
-		p.sweepOrphans(waiting) // an earlier leader may have removed a waiter's node from the cluster
+		// Also look for waiters of removed nodes. The leader that removed a node may have had no time to remove them.
+		p.sweepOrphans(waiting)
 	}
 }
 
-// isOrphan reports whether a waiter's node was removed, and no retry can take over its position. An orphan gets no
-// grace period, because a grant would reach nobody, and block the queue for a whole TTL.
+// isOrphan reports whether a waiter's node was removed from the cluster, and the waiter has no idempotency key with
+// which a retry could take over its position. Such a waiter is removed at once, because a grant would reach nobody, and
+// block the queue for a whole TTL.
 func isOrphan(w fsm.Request, members member.List) bool {
 	_, isMember := members.Find(w.Node)
 	return !isMember && !w.Keyed
 }
 
-// sweepOrphans makes the proposer call abandon before its next entry, if any of the waiters is an orphan.
+// sweepOrphans makes the proposer remove, before its next entry, the waiters that no client can reach any more because
+// their node has left the cluster; see isOrphan.
 func (p *proposer) sweepOrphans(waiting []fsm.Request) {
 	members := p.node.members()
 	if slices.ContainsFunc(waiting, func(w fsm.Request) bool { return isOrphan(w, members) }) {
@@ -105,14 +110,18 @@ func (p *proposer) sweepOrphans(waiting []fsm.Request) {
 	}
 }
 
-// abandon removes unclaimed waiters and orphans from their queues. It returns false if the proposer must stop.
+// abandon removes from their queues the waiters in dead, and those of removed nodes (see isOrphan). It returns false if
+// the proposer must stop.
 //
-// An Abandon would also end a grant, which the waiter's node may be alive to deliver. So nothing may grant a waiter
-// between the check that it still waits and its Abandon. The entry is therefore alone in flight, has no other
-// commands, does not advance time, and starts with the last arrival, because a waiter that leaves unblocks only later
-// ones.
+// If a waiter were granted first, its Abandon command would end that lease, although its node may be alive and deliver
+// it. So nothing may grant a waiter between the check that it still waits and its Abandon:
+//
+//   - The entry is alone in flight, and has no other commands.
+//   - The entry does not advance time, so no lease expires in it.
+//   - The waiters are removed latest first, because a waiter that leaves can unblock only later waiters.
 func (p *proposer) abandon(dead map[lease.RequestID]bool) bool {
-	// Advance time with an empty entry first, so that the leases of the next waiters do not start in the past.
+	// Bring authority time up to date with an empty entry. The removal may grant leases to other waiters, and does not
+	// advance time itself, so those leases would otherwise start in the past.
 	if !p.drain() || !p.commit(nil, p.at) {
 		return false
 	}

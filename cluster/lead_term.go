@@ -14,7 +14,7 @@ import (
 type leadLayer struct {
 	safetyLayer
 	proposer  atomic.Pointer[proposer] // nil unless this node leads
-	stepDowns atomic.Int32             // step-downs after a stall, since this node was last an established leader
+	stepDowns atomic.Int32             // step-downs for lack of progress, since this node last began to serve
 	appending task.Lock                // held while entries are in flight, and during a leadership transfer
 	// transfers counts the leadership transfers that wait for the lock appending. No new entry is started meanwhile.
 	transfers atomic.Int32
@@ -41,7 +41,8 @@ func (n *leadLayer) proposerFor(term uint64) *proposer {
 	return p
 }
 
-// updateProposer starts or stops the proposer.
+// updateProposer starts a proposer, which appends requests to the log, if this node has become the leader. It stops a
+// proposer whose term is over, and replaces one that has failed.
 func (n *leadLayer) updateProposer(now *leaderView) {
 	if p := n.proposer.Load(); p != nil && (!now.self || p.term != now.term || p.ctx.Err() != nil) {
 		n.proposer.Store(nil)
@@ -62,7 +63,8 @@ func (p *proposer) verifyLeadership() {
 	n := p.node
 	for p.pause(verifyInterval) {
 		if n.freshness.age() >= verifyInterval {
-			// VerifyLeader is called only because it sends heartbeats at once. Its result proves too little.
+			// Call VerifyLeader only to make Raft send heartbeats at once. Its result does not prove that this node
+			// still leads, because it counts nonvoters and responses to earlier requests. LedAt, below, does.
 			_ = n.await(p.ctx, n.raft.Load().VerifyLeader())
 			n.freshness.mark(leaderMark{at: n.transport.LedAt(p.term), term: p.term})
 		}
@@ -87,10 +89,11 @@ func (p *proposer) watchStall() (done func()) {
 	}
 }
 
-// stepDown lets another node lead after a stall, and stops this node if even that is impossible.
+// stepDown lets another node lead when this leader makes no progress, and stops this node if Raft cannot even step
+// down.
 //
-// A new term discards the append in flight. So a node that is elected again and still cannot commit waits twice as long
-// each time, or a large entry would never cross a slow link.
+// The cause may be a large entry on a slow link, whose transfer starts again in each new term. So if this node is
+// elected again and still cannot commit, it waits twice as long each time, which lets the transfer finish.
 func (p *proposer) stepDown() {
 	n := p.node
 	longer := n.stallTimeout() * (1<<min(n.stepDowns.Load(), maxStallDoublings) - 1)

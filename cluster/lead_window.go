@@ -13,13 +13,15 @@ import (
 // never is a timeout so long that the wait is expected to end by an event instead.
 const never = time.Hour
 
-// window holds a proposer's entries in flight, oldest first. Raft stores them in that order, so their stamps are
-// ordered too. While any entry is in flight, the window holds Node.appending and watches the oldest entry for a stall.
+// window holds the entries that a leader has handed to Raft, and whose results are outstanding, oldest first. Raft
+// stores them in that order, so their authority times are ordered too. While it has entries, the window holds the lock
+// Node.appending, and makes the leader step down if the oldest takes too long.
 //
 // The leader waits until the window is empty:
+//
 //   - before a leadership transfer, so that no request's outcome becomes unknown;
-//   - before an entry that depends on the result of the previous one: a term's first entry, a digest confirmation, the
-//     removal of unclaimed waiters, and a tick, which only advances authority time;
+//   - before an entry that depends on the result of the previous one: a term's first entry, a confirmation of the
+//     leader's digest, the removal of dead waiters, and an entry that only advances authority time;
 //   - after a new token floor or a restore. Both suspend grants briefly, and once the leader has applied them, it knows
 //     to hold later grants back instead of having them refused.
 type window struct {

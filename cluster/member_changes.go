@@ -62,8 +62,8 @@ func (ms *membership) commit(c raft.Configuration, index uint64) {
 	ms.node.network.DropNonMembers(members)
 }
 
-// noteRemovals records the removal of each member that the next configuration lacks. The removal happened at most as
-// long ago as this node's state was last known to be current.
+// noteRemovals records the earliest time at which each member that next lacks can have been removed. That is the last
+// time at which this node's state was known to be current, because the member was still in the configuration then.
 func (ms *membership) noteRemovals(next member.List) {
 	n := ms.node
 	age := n.freshness.age()
@@ -129,8 +129,9 @@ func (ms *membership) execute(data []byte) error {
 		return ctx.Err()
 	}
 	defer n.changing.Unlock()
-	// During a split brain, refuse to change the members: removing the node that both clusters list would let this
-	// cluster serve again. The error makes the client try its next endpoint.
+	// If this cluster has stopped serving because of a split brain, refuse to change the members. The conflict shows
+	// only in a node that both clusters list, so removing that node would let both clusters serve. The error makes the
+	// client try its next endpoint.
 	if other := n.splitBrain.refusal(); other != nil && m.Lead == nil {
 		return other
 	}
@@ -173,8 +174,9 @@ func (ms *membership) add(ctx context.Context, j Joiner) error {
 	// AddNonvoter is also used below to change an address, because it leaves an existing voter a voter.
 	r := n.raft.Load()
 	if at := slices.Index(members.Addrs(), j.ClusterAddr); at >= 0 {
-		// Another member is configured at this address, so that member has moved too. Raft rejects duplicate addresses,
-		// so that member's port gets a leading zero until the member announces its new address.
+		// Another member is still configured at the address that j needs, so that member must have moved too. Raft
+		// rejects duplicate addresses. So first add a leading zero to the other member's port, which changes only the
+		// spelling, until that member announces its new address.
 		alias, owner := j.ClusterAddr, members[at].ServerID()
 		for slices.Contains(members.Addrs(), alias) {
 			host, port, _ := net.SplitHostPort(alias)
@@ -320,7 +322,8 @@ func (ms *membership) followMoves() {
 			continue
 		}
 		if err := ms.add(n.ctx, Joiner{ID: m.ID, Instance: m.Instance, ClusterAddr: addr}); err != nil {
-			// The member may announce an address only once, so keep the new address unless the old one works.
+			// The change failed. Forget the announced address only if the member still responds at its configured one.
+			// Otherwise keep it for a retry, because the member may not announce it again.
 			if ms.isAtConfiguredAddr(m) {
 				n.network.Addresses.Forget(id, addr)
 			}

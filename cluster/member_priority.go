@@ -16,26 +16,28 @@ import (
 	"github.com/highwater/highwater/cluster/internal/task"
 )
 
-// Priorities play no part in elections. A leader hands over afterwards, as for an operator's transfer, once it has
-// led for 10 s. The target must have been fit to lead for its whole probation, without a restart.
+// Leader priorities play no part in elections. Once a leader has led for 10 s, it transfers leadership to a voter with
+// a higher priority. That voter must have been fit to lead, without a restart, for its whole waiting period. The period
+// doubles each time that a transfer to the voter fails, or the voter leads for less than ten minutes.
 //
-// Every node keeps its own record of the others, because any of them may lead next, and a node that crashes again and
-// again would forget a record of itself. The records are not in the log, so priorities need no feature level, and a
-// restart loses them. A setback is a handover that fails, or a tenure that is shorter than stableLeaderFactor.
+// Every node tracks the waiting periods of the others, because any node may lead next. A node cannot track its own,
+// because repeated crashes would make it forget them. They are kept only in memory, so priorities need no feature
+// level.
 //
-// The leader writes before it hands over. Otherwise, in an idle cluster, a node with a slow disk would get leadership,
-// warn, lose it, and get it again once its warning had lapsed.
+// Before a transfer, the leader makes all nodes write to disk, because only writes reveal a slow disk. Otherwise, in an
+// idle cluster, a node with a slow disk would get leadership, notice its disk, give leadership up, and get it again
+// once its slow writes were forgotten.
 //
 // A transfer tells its target whether an operator asked for it, so that the target does not hand leadership straight
 // back. The old leader could not enforce that, because an operator usually transfers leadership in order to stop it.
 
 const (
-	// waitingPeriod is how long a voter must be fit to lead before priorities move leadership to it. It doubles after each
-	// failed transfer to that voter, and each time that the voter leads only briefly.
+	// waitingPeriod is how long a voter must be fit to lead before priorities move leadership to it. It doubles after
+	// each failed transfer to that voter, and each time that the voter leads only briefly.
 	waitingPeriod = 10 * time.Second
-	// The following times are multiples of probation, so that tests can shorten them together.
-	maxWaitingFactor   = 360 // the longest probation: an hour
-	stableLeaderFactor = 60  // leading for ten minutes resets a node's probation to the shortest
+	// The following times are multiples of waitingPeriod, so that tests can shorten them together.
+	maxWaitingFactor   = 360 // waitingPeriod doubles up to an hour
+	stableLeaderFactor = 60  // a node that leads for ten minutes gets the shortest waiting period again
 	chosenLeaderFactor = 60  // a leader that an operator chose stays for ten minutes
 )
 
@@ -103,15 +105,16 @@ func (p *preference) lead(l *leaderView) {
 	}
 	for _, w := range withheld {
 		if !w.Until.IsZero() && time.Until(w.Until) <= p.unit() {
-			// Shortly before a transfer, make the nodes write to disk by sending a read, which adds a log entry. A node
-			// learns that its disk is slow only from writes, and an idle cluster has none.
+			// A transfer is due soon. Send a read, which adds a log entry and so makes every node write to disk. A node
+			// learns only from writes that its disk is too slow to lead, and an idle cluster has none.
 			p.node.dispatch(l, newCall(request{kind: callRead}))
 			return
 		}
 	}
 }
 
-// noteLeader records that id leads. If another node led before, and only briefly, that node's probation doubles.
+// noteLeader records that id leads. If the previous leader led only briefly, the time for which it must be fit before
+// priorities make it the leader again doubles.
 func (p *preference) noteLeader(id raft.ServerID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -153,8 +156,8 @@ func (p *preference) noteFitness() {
 }
 
 // whyUnfit returns why a voter should not lead. It returns "" if the voter could win an election quickly, and then
-// serve all voters that are healthy now. The links that an unhealthy voter reports are ignored: if it is quarantined,
-// it polls nobody and reports all others as unreachable.
+// serve all voters that are healthy now. An unhealthy voter's list of unreachable nodes is ignored, because a voter
+// that is quarantined for divergence polls nobody, and lists all others.
 func (p *preference) whyUnfit(id string, responding map[string]peer.Status) string {
 	switch s := responding[id]; {
 	case !s.Healthy:
@@ -178,12 +181,13 @@ func (p *preference) whyUnfit(id string, responding map[string]peer.Status) stri
 	return ""
 }
 
-// waitingPeriodOf returns how long a voter must be fit to lead.
+// waitingPeriodOf returns how long a voter must be fit to lead before priorities move leadership to it.
 func (p *preference) waitingPeriodOf(r voterRecord) time.Duration {
 	return min(p.unit()<<min(r.failures, 16), maxWaitingFactor*p.unit())
 }
 
-// effectivePriority returns a voter's priority if the voter has been fit to lead for its whole probation, and otherwise 0.
+// effectivePriority returns a voter's leader priority if the voter has been fit to lead for long enough (see
+// waitingPeriodOf), and otherwise 0.
 func (p *preference) effectivePriority(m member.Member) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -254,8 +258,8 @@ func (p *preference) handOver(l *leaderView, to member.Member) {
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, responseTimeout)
 	defer cancel()
-	// Record the target as the leader now, so that its probation doubles if any other node, including this one, leads
-	// next.
+	// Record the target as the leader already. If the transfer fails, whichever node leads next then ends a brief
+	// leadership of the target, which doubles the wait before the next attempt.
 	p.noteLeader(to.ServerID())
 	if slow := n.disk.warning(); slow != "" {
 		n.logger.Warn("giving up leadership, because " + slow)

@@ -36,8 +36,9 @@ func (r *rejoin) request() bool {
 func (r *rejoin) run() {
 	n := r.node
 	defer r.allowed.Store(false)
-	// Wait until the leader responds to a probe, which it does only for a member. Knowing the leader does not prove
-	// membership, because Raft sends a last append to a removed node.
+	// Watch for a report of this node's removal until a leader has confirmed this node's state as current, which it
+	// does only for a member. Knowing the leader does not prove membership, because Raft sends a last append to a
+	// removed node.
 	for r.allowed.Load() && n.sleep(peer.QuickPoll) && !n.freshness.confirmed() {
 		select {
 		case <-r.removed:
@@ -50,8 +51,9 @@ func (r *rejoin) run() {
 
 func (r *rejoin) join() {
 	n := r.node
-	// Contact every member first: a handshake stops this node if a member knows that the node was removed after its
-	// start. The first member to report the removal may not know when it happened, because it was down or behind.
+	// A node may rejoin only if it was removed before it started. The member that reported the removal may not know
+	// when it happened, because that member was down or behind. So contact every member first: the handshake stops this
+	// node if any of them knows that the removal came after the start.
 	n.locator.ContactAll(n.ctx)
 	if n.ctx.Err() != nil {
 		return

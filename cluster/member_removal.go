@@ -30,8 +30,8 @@ func (ms *membership) remove(ctx context.Context, id string, stillWanted func() 
 	if !ok {
 		return noMember("id", id, members)
 	}
-	// Refuse to remove a node that runs in a second cluster. Only this cluster's polls of the node keep that cluster
-	// from serving, and the polls would end with the removal.
+	// Refuse to remove a node that runs in a second cluster. That cluster has stopped serving only because this
+	// cluster's polls of the node show it the split brain. After the removal the polls would end, and both would serve.
 	status, err := n.network.Status(ctx, gone.ClusterAddr)
 	if err == nil && member.NodeID(status.ServerID) == id &&
 		status.ClusterID != "" && status.ClusterID != n.store.Identity().ClusterID {
@@ -59,7 +59,8 @@ func (ms *membership) remove(ctx context.Context, id string, stillWanted func() 
 		return err
 	}
 	ms.noteRemoval(gone.ServerID(), proposed)
-	// Remove the node's waiters now. Otherwise a release before the next round of claims could grant them a lease.
+	// Remove the node's waiters now. Until the leader's next regular check for dead waiters, a release could grant them
+	// a lease that reaches no client.
 	if p := n.proposer.Load(); p != nil {
 		p.sweepOrphans(n.machine.Query(fsm.Waiting{}).Requests)
 	}
@@ -86,9 +87,9 @@ func (ms *membership) confirmQuorum(ctx context.Context, members member.List, go
 func (ms *membership) pollQuorum(ctx context.Context, members member.List, gone member.Member) error {
 	n, asked := ms.node, time.Now()
 	n.peers.Poll(ctx)
-	// If the voter to remove is live, the remaining quorum must be healthy, because a node can respond without
-	// acknowledging entries. Otherwise responding is enough: a silent voter contributes nothing, and must stay
-	// removable when the others are, say, short of disk space.
+	// What the remaining quorum must show depends on the voter to remove. If that voter responds, the others must be
+	// healthy, because a node can respond without acknowledging entries. If it is down, they need only respond:
+	// removing it loses nothing, and must be possible while the others are, for example, short of disk space.
 	_, live := n.peers.Since(gone, asked)
 	live = live || gone.ServerID() == n.serverID
 	others := members.Voters().Without(gone.ID)
@@ -149,7 +150,8 @@ func (ms *membership) removeDead(ctx context.Context, silent silence) {
 	}
 	n.logger.Warn("removing a dead node", "node", dead.ID, "after", n.cfg.RemoveDeadAfter)
 	stillSilent := func() error {
-		if !dead.Voter { // a voter was just polled by the check of the quorum
+		if !dead.Voter {
+			// Poll once more. For a voter, the check of the remaining quorum has just done that.
 			n.peers.Poll(ctx)
 		}
 		if responds(dead) {

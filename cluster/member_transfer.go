@@ -26,7 +26,8 @@ const (
 
 var errNoSuccessor = refuse("no other node can lead now", seeNodeList)
 
-// initiator says who wants a leadership transfer. Priorities do not undo an operator's transfer for a while.
+// initiator says whether an operator or the cluster itself wants a leadership transfer. A leader that an operator chose
+// keeps leadership for ten minutes, even if another voter has a higher priority.
 type initiator int
 
 const (

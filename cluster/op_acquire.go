@@ -48,13 +48,11 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 	}
 	w := n.waits.add(command.Request)
 	begun, how := time.Now(), requestFor(boxed)
-	// Four facts decide what follows:
-	//
-	//   - Queued: the result comes from a later entry. Otherwise, send has returned it.
-	//   - confirmed: the leader has sent the grant. A grant that only this node's state shows is verified first.
-	//   - uncertain: submit has retried after an unknown outcome, so a second attempt may be queued too.
-	//   - keyed: the client can resume the wait. With uncertain, wait-again can then mean that the second attempt has
-	//     the position, which is kept for the client's retry. After any other result, that attempt is abandoned.
+	// Send the acquire. If it is queued, its result comes from a later log entry, and two things need care:
+	//   - A grant that only this node's own state shows is verified with the leader, because that state may have
+	//     diverged.
+	//   - If send has retried after an unknown outcome (uncertain), both attempts may have been queued. The duplicate
+	//     is abandoned, unless the client is to wait again: its retry then takes over the duplicate's position.
 	result, uncertain, err := n.send(ctx, how, encode)
 	if result.Queued {
 		w.queued.Store(true)
@@ -63,14 +61,14 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 			result, err = n.verifyGrant(ctx, result)
 		}
 		if uncertain && result.Err != nil && result.Err.Reason == lease.ReasonWaitAgain {
-			// Another attempt of this request may have taken the queue position back. Returning the error through err
-			// keeps that position for the client's retry.
+			// The client must wait again, and a duplicate attempt of this request may hold the queue position. Move the
+			// error to err, so that the code below keeps that position for the client's retry.
 			err = result.Err
 		} else if uncertain && err == nil {
 			result, err = n.abandonDuplicate(ctx, how, command.Request, result)
 		}
 	}
-	// Three cases remain. First, the state machine ended the wait without a grant, so there is nothing to give up.
+	// If the state machine refused the request, or ended its wait without a grant, there is nothing to clean up.
 	if err == nil && result.Err != nil {
 		n.waits.remove(command.Request)
 		if !keyed && w.queued.Load() && endedEarly(result.Err, command) {
@@ -78,22 +76,22 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 		}
 		return lease.Lease{}, result.Err
 	}
-	// Second, the request may be queued or granted, but this response does not deliver a grant: the client has gone,
-	// must wait again, or gets an unknown outcome. Unless a retry takes over, the request must be abandoned.
+	// If the client has gone, must wait again, or gets an unknown outcome, this response delivers no grant. The request
+	// may still be queued or granted, so it must be abandoned unless a retry takes it over.
 	var e *lease.Error
 	if ctx.Err() != nil ||
 		errors.As(err, &e) && (e.Reason == lease.ReasonWaitAgain || e.Applied == lease.AppliedUnknown) {
 		if keyed && !w.queued.Load() {
-			// Do not abandon the request. It may be a delayed attempt that replayed a grant which another attempt has
-			// delivered, and abandoning it would end a lease in use. If it did queue, the leader removes it once no
-			// node claims it.
+			// This request has an idempotency key and is not known to be queued, so do not abandon it. It may be a
+			// delayed attempt that replayed a grant which another attempt has delivered, and abandoning it would end a
+			// lease in use. If it did queue, the leader removes it once this node's keepalives no longer list it.
 			n.waits.remove(command.Request)
 		} else {
 			n.abandonLater(command.Request, keyed)
 		}
 		return lease.Lease{}, cmp.Or(err, ctx.Err())
 	}
-	// Third, the client gets the grant, or an error that proves that the request changed nothing.
+	// The client gets the grant, or an error that proves that the request changed nothing.
 	n.waits.remove(command.Request)
 	if w.queued.Load() && err == nil {
 		n.metrics.waits.Observe(result.Lease.Waited.Seconds())
@@ -101,9 +99,9 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 	return result.Lease, err
 }
 
-// endedEarly reports whether a waiter was removed from its queue before its wait had run out. The state machine gives
-// such a waiter the same error as for a wait that has run out, which a client without an idempotency key would not
-// retry.
+// endedEarly reports whether a waiter was removed from its queue before its wait had run out. The state machine reports
+// that as lease-held, like a wait that has run out. A client without an idempotency key would not retry after that
+// error, so the caller must replace it.
 func endedEarly(err *lease.Error, c fsm.Acquire) bool {
 	return err.Code == lease.CodeLeaseHeld && err.Waited.Milliseconds() < c.Wait
 }
@@ -130,7 +128,7 @@ func (n *Node) awaitGrant(
 	timer := time.NewTimer(time.Until(begun.Add(timeout)))
 	defer timer.Stop()
 	var unready <-chan struct{}
-	if keyed { // only a keyed wait can resume on another node
+	if keyed { // only a request with an idempotency key can resume its wait on another node
 		unready = n.waits.unready.Listen()
 	}
 	var why error
@@ -218,8 +216,9 @@ func (n *Node) leaveQueue(ctx context.Context, w *wait) (fsm.Result, error) {
 	return fsm.Result{}, n.failure(context.Background(), errStopping, true)
 }
 
-// abandonDuplicate abandons the second queue position or lease that a retry of the request may have created, and
-// returns the result for the client. result may belong to an earlier attempt, while a later attempt has queued again.
+// abandonDuplicate cleans up after an acquire that this node sent twice, because the first outcome was unknown. result
+// is how the wait ended, but may belong to the first attempt, while the second has queued again or been granted.
+// abandonDuplicate abandons any such queue position or lease, and returns the result for the client.
 func (n *Node) abandonDuplicate(ctx context.Context, how request, id lease.RequestID, result fsm.Result) (
 	fsm.Result, error,
 ) {
@@ -232,14 +231,14 @@ func (n *Node) abandonDuplicate(ctx context.Context, how request, id lease.Reque
 		if _, err := n.write(ctx, fsm.Abandon{Request: id}); err != nil {
 			return fsm.Result{}, n.failure(ctx, errNoResponse, true)
 		}
-		// Do not deliver the granted lease. It had ended before the duplicate queued or, if this node's state is wrong,
-		// has just been abandoned.
+		// If result has a lease, that lease is over, so report an unknown outcome instead. Either it ended before the
+		// duplicate attempt queued, or this node's state was wrong and the Abandon has just ended it.
 		if result.Err == nil {
 			return fsm.Result{}, n.failure(ctx, errUnconfirmedGrant, true)
 		}
 	}
-	// Report an unknown outcome instead of the refusal, because a duplicate may have been granted before it was
-	// abandoned.
+	// Report an unknown outcome instead of the refusal, because another attempt of this request may have been granted a
+	// lease, which has ended or been abandoned since.
 	if result.Err != nil && (duplicate || how.unkeyed && !provesNotApplied(how, result.Err)) {
 		return fsm.Result{}, n.unknownAfterRefusal(result.Err)
 	}
@@ -253,7 +252,7 @@ func (n *Node) abandonLater(id lease.RequestID, keyed bool) {
 		defer n.waits.remove(id)
 		for rounds := 0; keyed && rounds < maxMissedKeepalives; {
 			if !n.sleep(keepaliveInterval) {
-				return // this node is stopping; the leader removes the waiter once no node claims it
+				return // this node is stopping; the leader removes the waiter once its keepalives end
 			}
 			if n.leader.current().known() { // count only time with a leader, because no retry can succeed without one
 				rounds++

@@ -11,16 +11,18 @@ import (
 // RaiseFloor makes all new tokens exceed r.AtLeast, and returns when grants have resumed. A floor can never be lowered,
 // so a value far above the automatic floor requires r.Force.
 //
-// Without r.Force, if the clocks are too far ahead of the state for a leader to follow them by itself, RaiseFloor
-// trusts them and raises the floor at least to the automatic floor. That restores the protection against a rollback of
-// storage.
+// A leader never advances the floor by itself to clocks that are over 180 days ahead of the state, which leaves tokens
+// unprotected against a rollback of storage. In that case, unless r.Force is set, RaiseFloor accepts the clocks, and
+// raises the floor at least to the automatic floor.
 func (n *Node) RaiseFloor(ctx context.Context, r lease.FloorRequest) (lease.Floor, error) {
 	if err := r.Check(); err != nil {
 		return lease.Floor{}, err
 	}
 	if !r.Force {
 		auto, err := n.autoFloor()
-		if err != nil { // the clocks cannot be trusted, so measure the limit from the last token
+		if err != nil {
+			// The clocks are unset or disagree, so allow a raise relative to the last token instead of the automatic
+			// floor.
 			auto = n.machine.Info().LastToken
 		}
 		if limit := auto + lease.MaxRaise; r.AtLeast > limit {

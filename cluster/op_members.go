@@ -98,10 +98,10 @@ func (n *Node) MoveLeader(ctx context.Context, to string) error {
 	if err := n.administer(ctx, memberRequest{Lead: &to}, to != ""); err != nil {
 		return err
 	}
-	// This node may be the last to learn the result.
+	// The transfer has succeeded. Wait until this node knows the new leader, because it may be the last to find out.
 	_, err := n.awaitView(ctx, func(l *leaderView) bool { return l.node == to || l.term > before })
 	if err != nil {
-		return n.failure(ctx, errStopping, true) // leadership has moved
+		return n.failure(ctx, errStopping, true) // leadership has moved, so the error must not say "not applied"
 	}
 	return nil
 }

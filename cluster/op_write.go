@@ -180,8 +180,9 @@ func (n *Node) send(ctx context.Context, r request, encode func([]byte) []byte) 
 		if result.Err != nil && !provesNotApplied(r, result.Err) {
 			return fsm.Result{}, true, n.unknownAfterRefusal(result.Err)
 		}
-		// An earlier attempt may have changed what the failed operations found, so some of their errors become unknown
-		// outcomes. That does not apply to a replayed batch, which has the results of its only execution.
+		// An earlier attempt of this batch may have been applied, and may itself be why an operation fails now. Report
+		// each such error as an unknown outcome. A replayed batch needs no change, because it has the results of its
+		// only execution.
 		for i, one := range result.Batch {
 			if one.Err != nil && !result.Replayed && !provesNotApplied(r, one.Err) {
 				result.Batch[i].Err = n.unknownAfterRefusal(one.Err)
@@ -199,11 +200,12 @@ func (n *Node) send(ctx context.Context, r request, encode func([]byte) []byte) 
 	return result, c.uncertain, nil
 }
 
-// provesNotApplied reports whether the refusal of a request's last attempt proves that no earlier attempt succeeded. Some
-// refusals do not, because an earlier attempt can cause them, for example by using up a limit or removing the member.
+// provesNotApplied reports whether the refusal of a request's last attempt proves that no earlier attempt succeeded.
+// Some refusals do not, because an earlier attempt can cause them, for example by using up a limit or removing the
+// member.
 func provesNotApplied(r request, refusal *lease.Error) bool {
 	if r.unkeyed && (refusal.Code == lease.CodeLeaseHeld || refusal.Code == lease.CodeSessionLost) {
-		return false // an earlier attempt may have got a lease that has ended since
+		return false // an earlier attempt of this acquire may have got a lease that has ended since
 	}
 	return r.kind != callMembers && refusal.Applied != lease.AppliedNo &&
 		refusal.Code != lease.CodeTooBusy && refusal.Reason != lease.ReasonForgotten

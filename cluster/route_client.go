@@ -272,8 +272,8 @@ func (o *outbound) outcomes(frame []byte) error {
 	return f.finish()
 }
 
-// handleNotice handles the leader's message that a queued acquire has its result. It delivers that committed result to the
-// waiting request, before this node has applied the entry.
+// handleNotice handles the leader's message that a queued acquire has its result. It delivers that committed result to
+// the waiting request, before this node has applied the entry.
 func (o *outbound) handleNotice(data []byte) (err error) {
 	var s fsm.Settled
 	n := copy(s.Request[:], data)

@@ -63,7 +63,9 @@ func (n *routeLayer) submit(ctx context.Context, r request, c *call) (*call, err
 		}
 		unknown = unknown || got == outcomeUnknown && r.kind != callRead // a read applies nothing
 		if err == errLeaderChanged {
-			c = c.clone() // the request is retryable, or was never sent
+			// Retry with the new leader at once. That is safe, because awaitOutcome returns this error only if the
+			// request is retryable or was never sent.
+			c = c.clone()
 			continue
 		}
 		if err != nil {

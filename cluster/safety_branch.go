@@ -8,13 +8,14 @@ import (
 	"github.com/highwater/highwater/internal/quorum"
 )
 
-// maxBetterLogWait is the longest that a candidate waits for a voter with a better log to be elected. The wait is limited
-// because that voter may be unable to win. Giving up is safe after an ordinary restart: no entry that only that voter
-// has was acknowledged.
+// maxBetterLogWait is the longest that a candidate waits for a voter with a better log to be elected, if storage may
+// have been restored. The wait is limited because that voter may be unable to win. If the nodes have merely restarted,
+// giving up loses nothing, because a majority still has every acknowledged entry.
 const maxBetterLogWait = 30 * time.Second
 
-// untrustedCampaign keeps untrusted nodes from outvoting a node that has more of the log, or that knows the end of the
-// same log to be uncommitted.
+// untrustedCampaign delays an election whose voters may have been restored from earlier copies, so that they do not
+// outvote a better candidate. A node is better if it has more of the log, or has the same log and knows that its last
+// requests were never committed.
 type untrustedCampaign struct {
 	node  *viewLayer
 	last  member.Entry // the end of this node's log when it began to wait
@@ -22,9 +23,9 @@ type untrustedCampaign struct {
 	seen  time.Time // when this node last found a better log
 }
 
-// allowed reports whether this node, whose log ends with last, may start an election that needs untrusted votes. It
-// returns false, for up to maxBetterLogWait, while a reachable voter has a better log. It is
-// raftnet.Transport.MayCampaignUntrusted.
+// allowed reports whether this node, whose log ends with last, may start an election that needs the votes of nodes
+// which may have been restored from earlier copies. It returns false, for up to maxBetterLogWait, while a reachable
+// voter has a better log. The transport calls it as MayCampaignUntrusted.
 func (c *untrustedCampaign) allowed(last member.Entry) bool {
 	n := c.node
 	voters := n.members().Voters()
@@ -38,8 +39,8 @@ func (c *untrustedCampaign) allowed(last member.Entry) bool {
 		if !ahead || n.store.History().Contradicts(s.History...) || n.transport.Refuses(s.LastEntry.Term) {
 			continue
 		}
-		// After an interruption, such as a lost quorum, the other voter has not had time to win, so the wait starts
-		// again.
+		// Start timing the wait, or start again if this node's log has changed or it has not campaigned for a while.
+		// During such a gap, as without a quorum, the voter with the better log could not have won either.
 		if c.last != last || time.Since(c.seen) > maxBetterLogWait/2+2*n.pollTimeout() {
 			c.last, c.since = last, time.Now()
 			n.logger.Info("waiting for a node with a longer log to be elected", "node", id, "at_most", maxBetterLogWait)
@@ -50,13 +51,13 @@ func (c *untrustedCampaign) allowed(last member.Entry) bool {
 	return true
 }
 
-// termMayEndAt reports whether a candidate, whose log ends with last, need not wait for any voter whose log ends in the
-// same term. That term's leader may be unable to win, but it must have reported what it has committed. Both of these
-// must hold:
+// termMayEndAt reports whether a candidate, whose log ends with last, can safely be elected although other voters have
+// more entries of the same term. That spares a long wait for the term's former leader, which may be unable to win. The
+// former leader must have reported where its uncommitted entries begin, and both of these must hold:
 //
-//   - The candidate has all of that, and all that the leader may still commit, so it lacks nothing that a client gets.
-//   - It has only committed entries, or a majority of the voters has the rest too. Any successor then inherited those
-//     entries, and cannot have issued their tokens for other requests.
+//   - The candidate has every entry that the leader has committed or can still commit, so no client's result is lost.
+//   - The candidate has no uncommitted entry, or a majority of the voters has its uncommitted entries too. A later
+//     leader that a restore has erased then had them as well, and cannot have issued their tokens for other requests.
 func termMayEndAt(last member.Entry, others map[string]peer.Status, voters int) bool {
 	copies, uncommitted := 1, uint64(0)
 	for _, s := range others {

@@ -37,19 +37,20 @@ type safetyLayer struct {
 	refused    refusedSequences
 }
 
-// divergence compares this node's history and digests with those that the other voters report. Each node judges only itself: if
-// a majority contradicts it, it is quarantined. See also lead_confirm.go, for the leader.
+// divergence detects that this node's state differs from that of the other voters. It compares their digests (hashes of
+// the state) and histories (summaries of the committed log) with its own. Each node judges only itself: if a majority
+// contradicts it, it is quarantined, and refuses all requests. See also lead_confirm.go, for the leader.
 type divergence struct {
 	node    *viewLayer
 	digests digestLog
 
-	quarantined atomic.Pointer[lease.Error] // the response to every request
+	quarantined atomic.Pointer[lease.Error] // the error for every request; nil unless this node has diverged
 	dissenters  task.Value[[]string]        // the voters whose digests differ, sorted
 	comparisons task.Value[map[raft.ServerID]comparison]
 	// probed has the last probedDigest of each node. Probes use an open connection, so they continue when polls fail.
 	probed sync.Map
-	// doubtedAt is the index at which a voter's digest last began to differ, or whose digest no majority has confirmed
-	// in time. A leader serves only once a quorum has confirmed its digest at that index or later.
+	// doubtedAt is the latest index at which this node's state came into question: a voter's digest began to differ, or
+	// no majority agreed in time. A leader serves only once a quorum has confirmed its digest at that index or later.
 	doubtedAt atomic.Uint64
 }
 
@@ -74,8 +75,9 @@ func (d *divergence) run() {
 	for n.sleep(compareInterval) {
 		voters := n.members().Voters()
 		if asked := time.Now(); d.judge(voters, asked.Add(-peer.RecentContact)) != "" {
-			// Query the voters again, and count only their new responses. A voter may have been restored from a copy
-			// since its last status, above all if it is down now.
+			// A majority seems to contradict this node. Before the quarantine, query the voters again, and count only
+			// fresh responses. A voter's last status may no longer hold, because it may have been restored from a copy
+			// since.
 			n.survey(voters)
 			if reason := d.judge(voters, asked); reason != "" {
 				d.quarantine(reason)
@@ -92,10 +94,11 @@ func (d *divergence) run() {
 	}
 }
 
-// judge evaluates the digests and histories that the voters last reported. It returns the reason for a quarantine if a
-// majority contradicts this node. A voter's history counts only if it was queried at or after since.
+// judge compares this node's state and log with what the voters last reported. If a majority contradicts this node, it
+// returns the reason to quarantine it, and otherwise "".
 //
-// A voter that is down must not count, because it may return on another copy of its disk.
+// A voter's log counts only if the voter responded to a query at or after since. A voter that is down must not count,
+// because it may return on another copy of its disk.
 func (d *divergence) judge(voters member.List, since time.Time) (reason string) {
 	n := d.node
 	var dissenters []string
@@ -125,8 +128,8 @@ func (d *divergence) judge(voters member.List, since time.Time) (reason string) 
 	return fmt.Sprintf("its state at entry %d differs from that of %s", index, names)
 }
 
-// withLastToken appends this node's last token to the reason for a quarantine. It reads the log too, which a node
-// applies only once it has had a leader.
+// withLastToken appends the last token that this node knows of to the reason for its quarantine. It replays the stored
+// log to find that token, because a restarted node applies no entries until it has had a leader.
 func (d *divergence) withLastToken(reason string) string {
 	if strings.Contains(reason, lastTokenIs) {
 		return reason
@@ -138,8 +141,8 @@ func (d *divergence) withLastToken(reason string) string {
 	return fmt.Sprintf("%s%s%d", reason, lastTokenIs, max(stored.Info().LastToken, d.node.machine.Info().LastToken))
 }
 
-// doubt makes a leader stop serving until a quorum has confirmed its digest at index or later. It reports whether that
-// raised doubtedAt.
+// doubt records that this node's state at index may be wrong. If the node leads, it stops serving until a quorum has
+// confirmed its digest at index or later. doubt returns false if that index, or a later one, was already recorded.
 func (d *divergence) doubt(index uint64) bool {
 	if index <= d.doubtedAt.Load() {
 		return false
@@ -201,7 +204,8 @@ func (d *divergence) compare(voters member.List) {
 			comparisons[m.ServerID()] = comparison{run: w.run}
 			continue
 		}
-		// Keep a pending digest until this node reaches its index. A lagging node would otherwise never compare any.
+		// Take the voter's latest digest only if no earlier one still waits for this node to reach its index.
+		// Otherwise, a node that always lags behind the voter would never compare any.
 		if w.pending.index == 0 {
 			w.pending = reported
 		}
@@ -223,7 +227,8 @@ func (d *divergence) compare(voters member.List) {
 // The process keeps running, so that its status and metrics can say why.
 func (d *divergence) quarantine(reason string) {
 	n := d.node
-	// The last token is final here, because a leader stops granting as soon as its digest is in doubt.
+	// Add the last token to the reason. It cannot rise after this, because a leader has stopped granting as soon as
+	// another voter's digest differed.
 	reason = d.withLastToken(reason)
 	d.refuseRequests(reason)
 	n.cancel()

@@ -55,8 +55,9 @@ func (n *baseLayer) blockingPauses(voters member.List, absent ...string) (paused
 	return paused
 }
 
-// pauseWouldStopGrants returns the paused voters if they would stop grants only after a change of the voters. A cluster
-// that is paused already may change freely, because recoveries do that.
+// pauseWouldStopGrants checks whether changing the voters from before to after would stop grants, by leaving no
+// unpaused majority. If so, it returns the paused voters. It returns nil if grants are stopped already, because a
+// recovery must be able to change the members of a paused cluster.
 func (n *baseLayer) pauseWouldStopGrants(before, after member.List, absent ...string) []string {
 	if n.blockingPauses(before, absent...) != nil {
 		return nil
@@ -72,7 +73,8 @@ func (n *baseLayer) effectOnPause(voters member.List, newcomer member.Member) st
 	switch {
 	case before == nil && after != nil:
 		return "it is paused and grants would stop"
-	// Count silent voters as unpaused here, because they can return unpaused.
+	// Grants are stopped now, but the unpaused voters would be a majority with the newcomer. Voters that do not respond
+	// count as unpaused, because they can return that way.
 	case before != nil && len(all)-len(after) >= quorum.Of(len(all)):
 		return "its vote could end the pause of " + strings.Join(before, ", ")
 	}

@@ -19,12 +19,12 @@ const (
 	// A snapshot is taken after snapshotBytes of log, counting entryWeight extra for each entry.
 	snapshotBytes = 64 << 20
 	entryWeight   = 4 << 10
-	// A mostly empty segment of the log counts as shortSegmentWeight. Three such segments and the current segment fill
-	// snapshotBytes of the disk.
+	// shortSegmentWeight is how many bytes a mostly empty log segment counts toward the next snapshot. Such a segment
+	// still takes its full size on disk, so three of them and the current segment take snapshotBytes.
 	shortSegmentWeight = snapshotBytes / 3
-	// Replay time depends on the number of operations, so each counts as operationWeight bytes in a second total. A
-	// snapshot is also taken when that total reaches snapshotBytes or, if that is more, the size of the last snapshot,
-	// which bounds the extra disk writes.
+	// operationWeight sets a second trigger for snapshots, because the time to replay the log depends on the number of
+	// operations. Each operation counts as this many bytes. A snapshot is due when their total reaches both
+	// snapshotBytes and the size of the last snapshot, so that a large state is not written too often.
 	operationWeight = 256
 	// trailingBytes of log stay behind a snapshot, for followers that lag a little.
 	trailingBytes = snapshotBytes / 8
@@ -55,8 +55,9 @@ func (s *snapshotter) applied(o fsm.Outcome, size int) {
 	s.add(int64(size) + entryWeight)
 }
 
-// countSegments counts the mostly empty log segments before an applied entry toward the next snapshot, which can free
-// them. The replay after a restart counts them again.
+// countSegments brings the next snapshot closer for each mostly empty log segment that ends before index and has not
+// been counted yet. Such segments waste disk space until a snapshot lets Raft delete them. The count is not stored,
+// because the replay after a restart repeats it.
 func (s *snapshotter) countSegments(index uint64) {
 	s.add(int64(s.node.store.ShortSegments(s.counted.Swap(index), index)) * shortSegmentWeight)
 }
@@ -129,8 +130,9 @@ func (s *snapshotter) bytesToKeep() int64 {
 	if !s.catchingUp.Swap(false) {
 		return trailingBytes
 	}
-	// Decide whether the next snapshot keeps the longer log too. This snapshot keeps it in any case, because a follower
-	// is healthy a little before it is current.
+	// A follower was catching up from a snapshot, so this snapshot keeps a longer log. If a follower still responds as
+	// unhealthy, the next snapshot does too. Health does not shorten this snapshot's log, because a follower reports
+	// healthy a little before it is current.
 	for _, m := range n.members().Without(n.cfg.NodeID) {
 		if status, responds := n.peers.Recent(m); responds && !status.Healthy && n.leader.current().self {
 			s.catchingUp.Store(true)
@@ -182,9 +184,11 @@ func (s confirmedSnapshot) Persist(sink raft.SnapshotSink) error {
 	return s.FSMSnapshot.Persist(sink)
 }
 
-// confirmed reports whether another voter has computed the snapshot's state. It waits for as long as this node applies
-// entries, because a node that lags can compare digests only later. It gives up at once if it blocks a snapshot from
-// the leader, because Raft doubles its pause after each refusal, up to 10 s.
+// confirmed reports whether another voter has computed the same state as the snapshot's. It keeps waiting while this
+// node applies entries, because a node that lags can compare digests only once it has caught up.
+//
+// It gives up at once if this snapshot has made the node refuse a snapshot from the leader. The leader doubles its
+// pause after each refusal, up to 10 s.
 func (s confirmedSnapshot) confirmed() bool {
 	n := s.node
 	others := n.members().Voters().Without(n.cfg.NodeID)
@@ -205,7 +209,7 @@ func (s confirmedSnapshot) confirmed() bool {
 		case <-time.After(n.pollTimeout()):
 		}
 		if slices.ContainsFunc(others, func(m member.Member) bool { return n.divergence.agreedAt(m) >= s.index }) {
-			return true // the background comparison has found agreement, although a query may be hanging
+			return true // the regular comparison of digests has found a match, although the queries above have not
 		}
 		before := applied
 		if applied = n.machine.Info().Index; applied == before {

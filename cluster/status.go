@@ -80,8 +80,9 @@ type NodeStatus struct {
 	FilesDisappeared bool
 	// LeaderPriority is the member's Config.LeaderPriority, or 0 if it has not responded.
 	LeaderPriority int
-	// HandoverWithheld says why the leader does not hand over to the member, although priorities call for that.
-	// HandoverWithheldUntil is when that ends, by the leader's clock, or zero if it lasts as long as its cause.
+	// HandoverWithheld says why the leader does not transfer leadership to this member, although the member has a
+	// higher LeaderPriority. HandoverWithheldUntil is when the delay ends, by the leader's clock, or zero if no end is
+	// known.
 	HandoverWithheld      string
 	HandoverWithheldUntil time.Time
 }
@@ -149,7 +150,8 @@ func (n *Node) Status() Status {
 	return s
 }
 
-// withheldBy returns the handovers that a leader withholds, as of its last report.
+// withheldBy returns, by node ID, why the leader l does not yet transfer leadership to each voter with a higher
+// priority. For a remote leader, that is as of its last status.
 func (n *Node) withheldBy(l *leaderView) map[string]peer.Withheld {
 	if l.self {
 		return n.preference.withheld.Load()
@@ -194,8 +196,9 @@ func (n *Node) nodeStatus(m member.Member, role Role, commit uint64) NodeStatus 
 	if ago >= peer.RecentContact {
 		s.setUnhealthy("not responding", n.network.LastFailure(m.ClusterAddr))
 	}
-	// The reported index is from the last poll, so compare it with the commit index of that time if the
-	// member was current. Configuration entries do not advance AppliedIndex.
+	// Compute the lag. The member's applied index is from the last poll, so a healthy member is compared with the
+	// commit index in that same report, not with the current one. ConfigIndex counts as applied too, because
+	// configuration entries do not advance AppliedIndex.
 	if s.Healthy {
 		commit = reported.CommitIndex
 	}
@@ -227,7 +230,8 @@ func (n *Node) addStatus(s *peer.Status) {
 	info := n.machine.Info()
 	l := n.leader.current()
 	s.Role, s.Leader, s.LeaderAddr = string(RoleFollower), l.node, n.network.Addresses.Announced(l.id)
-	if n.divergence.err() == nil { // a quarantined node must not outvote a healthy one
+	if n.divergence.err() == nil {
+		// A quarantined node reports no state or log, so that its diverged state never counts against a healthy node.
 		s.AppliedIndex, s.Digest = info.Index, info.Digest
 		s.History, s.LastEntry, s.TrustGainedIn = n.store.History(), n.store.LastEntry(), n.trustGainedIn()
 	}
@@ -237,7 +241,7 @@ func (n *Node) addStatus(s *peer.Status) {
 	s.MemoryLimit = n.cfg.MemoryLimit
 	s.LeaderPriority, s.SlowDisk = n.cfg.LeaderPriority, n.disk.warning() != ""
 	if info.Floor > 0 {
-		s.TokenFloor = "" // the flag no longer matters
+		s.TokenFloor = "" // the cluster has its floor, so peers need not compare --token-floor any more
 	}
 	s.Conflict, s.RefusedSequences = n.splitBrain.report(), n.refused.share()
 	s.Unreachable = n.unreachableVoters()
@@ -246,8 +250,8 @@ func (n *Node) addStatus(s *peer.Status) {
 		return
 	}
 	s.Term, s.LastIndex, s.CommitIndex = r.CurrentTerm(), r.LastIndex(), r.CommitIndex()
-	// Read MayCommit before the uncommitted entries. The commit index is final only after a step-down, which a
-	// MayCommit of 0 shows.
+	// Read MayCommit before the uncommitted entries. If it is 0, this node has stepped down and commits nothing more,
+	// so the entries that are read afterwards stay uncommitted.
 	s.MayCommit = n.transport.MayCommit()
 	s.WouldDiscard, s.FirstUncommitted = n.transport.WouldDiscard(), n.transport.FirstUncommitted()
 	if l.self {

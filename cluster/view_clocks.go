@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// maxFloorAdvance is how far the automatic floor may be above the state's current limit on tokens
-	// (fsm.Info.Ceiling) for a leader to advance the floor. That limit falls behind the clocks while the cluster is
-	// down or idle. The bound protects the floor from clocks that agree on the wrong year.
+	// maxFloorAdvance limits an automatic advance of the floor, so that clocks that agree on the wrong year cannot use
+	// up the tokens. It is measured from the highest token that the state's rate limit allows now (fsm.Info.Ceiling).
+	// That value follows authority time, and so falls behind the clocks while the cluster is down or idle.
 	maxFloorAdvance = 180 * tokensPerDay
 	// maxFloorLag is how far a running leader lets fsm.Info.Ceiling fall behind the automatic floor before it advances
 	// the floor.
@@ -31,9 +31,9 @@ const (
 
 // clocks summarizes the wall clocks of some members.
 type clocks struct {
-	// now is the latest clock reading that is within peer.MaxClockSkew of a time that a majority has reached. So a
-	// minority of clocks can move it neither forward nor back by much. It is the latest such reading, because that
-	// clock may have set the floor of a branch of the log that was lost.
+	// now is the time from which the automatic floor is computed. It is the latest clock reading within
+	// peer.MaxClockSkew of a time that a majority has reached, so a minority of wrong clocks cannot move it much. The
+	// latest is chosen because that clock may have set a floor that a rollback of storage has erased.
 	now      time.Time
 	majority bool  // a majority of the members has responded
 	err      error // set if this node's clock is unset, or another node's differs from it
@@ -62,8 +62,9 @@ func (n *viewLayer) clocksOf(members member.List, others map[string]peer.Status)
 	return c
 }
 
-// protect reports whether the floor can advance to the automatic floor of these clocks. doubt, unless empty, says why
-// the floor may not end up above every token that any branch of the log has issued.
+// protect decides how to keep tokens unique after a possible rollback of storage. advance reports whether the floor can
+// rise to the automatic floor of these clocks. doubt, unless empty, says why the floor may still be below a token that
+// was issued and then lost.
 func (c clocks) protect(info fsm.Info) (advance bool, doubt string) {
 	switch at := c.now.UTC().Format(time.RFC3339); {
 	case c.floor() < info.LastToken:
@@ -97,7 +98,9 @@ func (n *viewLayer) unprotected() string {
 		return fmt.Sprintf("the cluster is below feature level %d", fsm.LevelRollback)
 	}
 	c := n.clocksOf(voters, n.peers.AllSince(voters, time.Now().Add(-peer.RecentContact)))
-	c.now = c.now.Add(time.Second) // allow a second, because the other nodes' readings are lower bounds
+	// Add a second, because the other nodes' clock readings are lower bounds. Without it, the last token could seem to
+	// be above the automatic floor.
+	c.now = c.now.Add(time.Second)
 	_, doubt := c.protect(info)
 	return doubt
 }

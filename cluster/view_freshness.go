@@ -30,7 +30,9 @@ type freshness struct {
 
 	mu      sync.Mutex
 	reached leaderMark
-	pending leaderMark // the next update of the state's age, whose index is not applied here yet; or zero
+	// pending is a leader's report whose index this node has not applied yet, or zero. It lowers the state's age once
+	// that index is applied.
+	pending leaderMark
 }
 
 // leaderMark says that the state at index has everything that was acknowledged before the time at, according to the
@@ -40,8 +42,9 @@ type leaderMark struct {
 	term, index uint64
 }
 
-// mark records that the state is current as of m.at once m.index has been applied. An earlier leaderMark of the same
-// term that is still pending is kept instead, because it takes effect sooner.
+// mark records a leader's report that the state at m.index was current at m.at. The report takes effect once this node
+// has applied that index. If an earlier report of the same term still waits for its index, m is dropped, because the
+// earlier one takes effect sooner.
 func (f *freshness) mark(m leaderMark) {
 	f.mu.Lock()
 	if m.term > f.pending.term {
@@ -63,8 +66,8 @@ func (f *freshness) settle() {
 	if m.at.After(f.reached.at) {
 		f.reached.at = m.at
 	}
-	// Count the node as caught up in m.term only if that is still its term. A later leader may have other entries at
-	// that index.
+	// Record that this node has caught up with the leader of m.term, but only if that is still the node's term.
+	// Otherwise, the entries that it applied up to m.index may be a later leader's.
 	if f.term() == m.term {
 		f.reached.term = m.term
 	}

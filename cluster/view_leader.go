@@ -84,8 +84,9 @@ func (w *leaderWatch) observe() {
 	if r == nil || n.ctx.Err() != nil {
 		return
 	}
-	// These reads are not atomic, so the state, the term and the leader may not belong together. That is harmless: the
-	// receiver of a request checks the term, so does the proposer's first entry, and the next call corrects the view.
+	// Raft's state, term and leader are read separately, so they may not belong together. That is harmless, because
+	// nothing relies on the result: a leader checks the term of each forwarded request, and learns its own term from
+	// its first entry. The next call corrects a wrong result.
 	state, term := r.State(), r.CurrentTerm()
 	addr, id := n.transport.Leader()
 	self := n.serverID
@@ -100,7 +101,8 @@ func (w *leaderWatch) observe() {
 	if !before.same(now) {
 		now.node = member.NodeID(now.id)
 		now.changed = make(chan struct{})
-		now.addr = cmp.Or(n.members().Get(now.id).ClusterAddr, now.addr) // dial the configured name
+		// Prefer the leader's address in the configuration to the one that Raft reports.
+		now.addr = cmp.Or(n.members().Get(now.id).ClusterAddr, now.addr)
 		w.view.Store(now)
 		close(before.changed)
 		if now.known() && !now.self {

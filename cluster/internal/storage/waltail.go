@@ -232,8 +232,8 @@ func wasComplete(b []byte, from int64) bool {
 	return true
 }
 
-// checkAgainstWAL returns an error unless t matches raft-wal's own scan of the segment. After an error, the segment must not be
-// changed.
+// checkAgainstWAL returns an error unless t matches raft-wal's own scan of the segment. After an error, the segment
+// must not be changed.
 func (t walTail) checkAgainstWAL(dir string, info types.SegmentInfo) error {
 	w, err := segment.NewFiler(dir, walfs.New()).RecoverTail(info)
 	if err != nil {
