@@ -8,8 +8,8 @@ import (
 
 // Outcome is the effect of one log entry.
 type Outcome struct {
-	// Void reports that the entry was stored in a different term than it was stamped for. It changed nothing, not
-	// even the time, and Results is empty.
+	// Void reports that the entry had no effect, because Raft stored it in a different term than the one in which its
+	// leader chose its time. Not even the time has changed, and Results is empty.
 	Void bool
 	// Term is the Raft term in which the entry was stored.
 	Term uint64
@@ -82,8 +82,9 @@ func (s *State) execute(c Command) Result {
 		return Result{Err: full}
 	}
 	r := s.run(c, t.level)
-	// If the caller has no room for another idempotency key, only the result of a command that removed something is
-	// stored. A command that failed, or a batch of renewals and releases, can safely run again.
+	// Do not store a temporary error. If the caller is at its limit of idempotency keys, the command could only renew
+	// or remove state. Store its result then only if a retry needs it: a failed command, or a batch of renewals and
+	// releases, can safely run again.
 	if !isFinal(r) || full != nil && (r.Err != nil || r.Batch != nil) {
 		return r
 	}
@@ -131,8 +132,8 @@ func keyMismatch() *lease.Error {
 
 // advance moves the time forward, expires everything that is past its deadline, and grants the freed resources.
 //
-// A record is still live at its deadline. Times are rounded down to milliseconds, so a lease that began late in its
-// millisecond would otherwise expire early.
+// Nothing expires at exactly its deadline, only after it. Times are rounded down to milliseconds, so a lease that began
+// late in its millisecond would otherwise expire early.
 func (s *State) advance(now int64) {
 	before := s.second()
 	s.now = max(s.now, now)

@@ -27,7 +27,7 @@ func appendText[T ~string | ~[]byte](dst []byte, s T) []byte {
 type reader struct {
 	b    []byte
 	off  int
-	text string // a copy of b from the first string on, of which all decoded strings are parts
+	text string // the rest of b, copied at the first string; all decoded strings share this one allocation
 	err  error
 }
 

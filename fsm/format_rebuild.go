@@ -7,16 +7,18 @@ import (
 	"time"
 )
 
-// shortTTL is the longest TTL, in ms, for which a rebuild assumes that a backup's lease was being renewed, even if the
-// backup shows no renewal yet.
+// shortTTL is in ms. When a cluster is rebuilt from a backup, a lease with at most this TTL gets a whole new TTL,
+// because its holder is probably renewing it, even if the backup shows no renewal yet.
 const shortTTL = 60_000
 
-// KeptLeases calls each with further chunks to stage, with which a restore into an empty state keeps the leases of a
-// backup. in is the backup's snapshot, which [ScanSnapshot] must have accepted. takenAt and now are by the wall clock.
+// KeptLeases makes a restore into an empty state keep the leases of a backup. It calls each with chunks of records,
+// which the caller adds to the restore as Stage commands. in is the backup's snapshot, which [ScanSnapshot] must have
+// accepted. takenAt and now are by the wall clock.
 //
 // A lease that was being renewed lasts one whole TTL, because its holder may have renewed it until just now. So does a
-// lease on a session, or with a TTL of at most a minute. Any other lease keeps its deadline: a finished reservation
-// that returned would keep its next job from being queued.
+// lease on a session, or with a TTL of at most a minute. Any other lease keeps its deadline. It may be a reservation,
+// which keeps a resource for a queued job. If that job has finished since the backup, a longer lease would block the
+// next job.
 func KeptLeases(in io.Reader, takenAt, now time.Time, each func(chunk []byte) error) error {
 	backup, r := loader{State: New()}, &snapshotReader{r: bufio.NewReaderSize(in, 64<<10)}
 	if _, err := r.header(); err != nil {

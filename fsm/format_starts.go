@@ -8,9 +8,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// StageStarts returns the stages, at least one, of a restore that has no backup. After that restore, each sequence in
-// starts has an explicit start, is frozen, and cannot be started below its value in starts. Names and values must be
-// valid.
+// StageStarts returns the Stage commands, at least one, for a restore that has no backup and only sets lower bounds for
+// sequences. After that restore, each sequence in starts is frozen (issues nothing) until it is started, at its value
+// in starts or above. Names and values must be valid.
 func StageStarts(restore lease.RequestID, starts map[string]lease.Token) []Stage {
 	stages := []Stage{{Restore: restore}}
 	for _, name := range slices.Sorted(maps.Keys(starts)) {

@@ -29,9 +29,11 @@ type Info struct {
 	// Digest is a rolling hash of every applied entry (index, term and data) and, from feature level 3, of its effects.
 	// Nodes at the same index have the same digest unless one has diverged.
 	Digest uint64
-	// Ceiling is the rate limit: no token, and no value of a sequence without an explicit start, is above it.
+	// Ceiling is the highest number that the rate limit allows at the current authority time. It bounds the tokens, and
+	// the values of sequences without an explicit start.
 	Ceiling lease.Token
-	// Unprotected is why tokens were not raised after a possible rollback of storage, or empty.
+	// Unprotected, unless empty, warns that tokens may repeat. It says why a leader could not safely advance the floor
+	// after a possible rollback of storage.
 	Unprotected string
 }
 
@@ -91,7 +93,8 @@ func (s *State) Info() Info {
 	return i
 }
 
-// IsFull reports whether the state has reached its memory budget, for all API keys or for the keys that use most of it.
+// IsFull reports whether the memory budget makes the state refuse new records to at least one caller. An API key that
+// uses most of the budget is refused before the others.
 func (m *Machine) IsFull() bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

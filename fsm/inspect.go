@@ -27,8 +27,9 @@ func (i inspector) read(f func(*State)) {
 	f(i.m.state)
 }
 
-// scan visits records from a key until visit returns false. walk selects the tree for each step,
-// because a snapshot may replace the state between steps.
+// scan visits the records of a tree, starting at the key from, until visit returns false. It unlocks the state after
+// every scanStep records. A snapshot may replace the state meanwhile, so walk must look the tree up in the state that
+// it is given.
 func scan[K, V any](i inspector, from K, walk func(*State, K, func(K, V) bool), visit func(*State, K, V) bool) {
 	for more := true; more; {
 		more = false

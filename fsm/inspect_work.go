@@ -22,8 +22,8 @@ func walkTokens(s *State, from lease.Token, visit func(lease.Token, *liveLease) 
 	}
 }
 
-// workResources counts those of a lease's resources that protect work. It omits the leases that only store a fact, such
-// as the record of a named run.
+// workResources counts the lease's resources that a holder may be working on. It omits resources that are held only as
+// markers, such as those that record a job's finished runs.
 func (h *liveLease) workResources() (n int) {
 	for _, name := range h.resources {
 		if _, isRecord := once.Describe(name, []byte(h.metadata)); !isRecord {
@@ -33,9 +33,9 @@ func (h *liveLease) workResources() (n int) {
 	return n
 }
 
-// HeldForWork counts the held resources, except for leases that only store a fact, such as the records of named runs.
-// It also returns the time until the counted leases and their lock delays are over, if none is renewed or released. Log
-// entries may be applied during the call.
+// HeldForWork counts the held resources that a holder may be working on. It omits those that are held only as markers,
+// such as those that record a job's finished runs. It also returns the time until the counted leases and their lock
+// delays are over, if none is renewed or released. Log entries may be applied during the call.
 func (m *Machine) HeldForWork() (resources int, longest time.Duration) {
 	scan(inspector{m}, 0, walkTokens, func(s *State, _ lease.Token, h *liveLease) bool {
 		if n := h.workResources(); n > 0 {
@@ -46,16 +46,17 @@ func (m *Machine) HeldForWork() (resources int, longest time.Duration) {
 	return resources, longest
 }
 
-// restoredWork caches the tokens of the restored leases that protect work, as opposed to storing a fact such as the
-// record of a run. Only the next restore can add to them, so the console's polls need not parse the metadata of every
-// lease again.
+// restoredWork caches the tokens of the leases from before the last restore, except leases that serve only as markers,
+// such as those that record a job's finished runs. Telling them apart means parsing each lease's metadata, which the
+// web console's polls should not repeat. Only the next restore can add to the list.
 type restoredWork struct {
 	mu         sync.Mutex
 	generation lease.Generation // the generation of the state that was scanned
 	tokens     []lease.Token
 }
 
-// countRestoredWork counts the restored leases, except for those that only store a fact, such as the record of a run.
+// countRestoredWork counts the live leases from before the last restore, except leases that serve only as markers, such
+// as those that record a job's finished runs.
 func (i inspector) countRestoredWork() int {
 	cache := &i.m.restoredWork
 	cache.mu.Lock()

@@ -17,7 +17,8 @@ type Command interface {
 	apply(*State) Result
 }
 
-// resumable is a command whose idempotency key refers to a waiter or a lease instead of a stored result.
+// resumable is a command whose retry continues the first attempt instead of replaying a stored result. Its idempotency
+// key refers to the waiter or lease that the first attempt created.
 type resumable interface {
 	// check validates the command. It precedes both apply and resume.
 	check(*State) *lease.Error
@@ -48,7 +49,7 @@ const (
 const (
 	addsNothing effect = iota // only renews or removes state, so no limit or quota refuses it
 	addsState
-	issues // also issues tokens or sequence values, so it waits until grants have started
+	issues // adds state, and issues tokens or sequence values, so it is delayed while grants are suspended
 )
 
 const (

@@ -63,7 +63,8 @@ func (c Acquire) encode(w writer, level int) writer {
 		w = w.int(int64(c.Limit)).int(int64(c.MinHold))
 	}
 	return w.int(c.TTL).int(c.Wait).int(c.LockDelay).raw(c.Request[:]).optionalSessionID(c.Session).
-		// Metadata must precede the strings. They share one decoded copy, which would otherwise keep it in memory.
+		// The metadata must precede the strings. The decoder copies the input from the first string on, and all strings
+		// share that copy. Metadata within it would stay in memory as long as any of the strings.
 		bytes(c.Metadata, lease.MaxMetadata).
 		resources(c.Resources).string(c.Holder, lease.MaxHolder).string(c.Node, maxNode).
 		key(c.Key).caller(c.Caller, level)
@@ -114,8 +115,8 @@ func (c Acquire) apply(s *State) Result {
 	if err := cmp.Or(s.checkLeaseQuota(&requested, c.Caller.Quota.Leases), s.checkMemory(requested.owner)); err != nil {
 		return Result{Err: err}
 	}
-	// Index a pool's lease by request ID if it has no idempotency key. A node's retry names the pool, not the slot, so
-	// nothing else could find the lease.
+	// Index a lease from a pool by request ID if it has no idempotency key. If the receiving node sends the command
+	// again, it names only the pool, not the slot, so nothing else could find the first attempt's lease.
 	h := liveLease{acquisition: requested, indexedByRequest: c.Limit != 0 && c.Key.Text == "" && c.Request != (lease.RequestID{})}
 	if err := s.grant(&h, c.MinHold); err != nil {
 		return Result{Err: err}
@@ -147,13 +148,13 @@ func (c Acquire) resume(s *State, at requestRef) Result {
 	if h.request != c.Request {
 		s.reassign(&h, c.Request, c.Node)
 	}
-	// Mark the result as replayed even for a node's own retry: the attempt that it repeats may have taken over an older
-	// lease.
+	// Mark the result as replayed even if the request ID is the lease's own. The receiving node has then sent the
+	// command twice, but the first time may already have been a client's retry that took over an existing lease.
 	return s.grantResult(&h, true)
 }
 
-// takeOver gives a waiter's position to a retry with the same idempotency key. The earlier attempt is settled with
-// lease.ReasonWaitAgain.
+// takeOver gives a waiter's queue position to a retry with the same idempotency key. The earlier attempt's wait ends
+// with lease.ReasonWaitAgain.
 func (c *Acquire) takeOver(s *State, w *waiter) Result {
 	if c.Request == w.request { // the receiving node has repeated its own attempt
 		return s.resultOf(requestRef{arrival: w.arrival})
@@ -167,7 +168,7 @@ func (c *Acquire) takeOver(s *State, w *waiter) Result {
 	next.request, next.node, next.deadline = c.Request, c.Node, s.now+c.Wait
 	s.addWaiter(&next)
 	if c.Wait == 0 {
-		return s.expireWait(&next) // the retry's node is not waiting, so return the result directly
+		return s.expireWait(&next) // a retry without a wait leaves the queue, and gets the result at once
 	}
 	return s.resultOf(requestRef{arrival: next.arrival})
 }
@@ -240,7 +241,8 @@ func (s *State) requestIDTaken(c *Acquire) bool {
 }
 
 // Abandon reports that a request's client has gone. Its waiter leaves the queue, or its lease ends if the lease is
-// indexed by request ID (liveLease.indexedByRequest). It does nothing if there is neither, or if a retry has taken them over.
+// indexed by request ID (liveLease.indexedByRequest). It does nothing if there is neither, or if a retry has taken them
+// over.
 type Abandon struct{ Request lease.RequestID }
 
 var opAbandon = define(12, 1, anyNode, addsNothing, repeatable, func(r reader) (Command, error) {

@@ -21,7 +21,8 @@ type batchable interface {
 	applyInBatch(s *State, caller lease.Caller) Result
 }
 
-// batchRole is a set of the actions that decide whether a batch can be repeated.
+// batchRole is a bit set that says whether commands acquire, renew or release. The set of a whole batch decides whether
+// the batch can be retried without an idempotency key.
 type batchRole byte
 
 const (
@@ -58,8 +59,11 @@ var opBatch = define(batchKind, 1, anyNode, addsNothing, repeatable, func(r read
 	return r.command(Batch{Commands: commands, Key: r.key(), Caller: r.caller()})
 })
 
-// traits combines the traits of the batch's commands. Without an idempotency key, a retry would find the resource of an
-// acquire held, and would find a lease lost if the batch renews and then releases it.
+// traits combines the traits of the batch's commands. A retry needs an idempotency key if running the batch twice could
+// turn a success into an error:
+//
+//   - If the batch acquires, the retry would find the resource held by the first attempt.
+//   - If the batch both renews and releases, the retry could renew a lease that the first attempt has released.
 func (c Batch) traits() Traits {
 	t := opBatch.keyed(c.Key, c.Caller)
 	var roles batchRole

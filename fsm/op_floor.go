@@ -2,8 +2,9 @@ package fsm
 
 import "github.com/highwater/highwater/lease"
 
-// SetFloor gives a new cluster its token floor, and does nothing if the cluster has a floor. Grants start Delay later,
-// because an automatic floor is up to a second ahead of the clock, and an earlier generation may have used that range.
+// SetFloor gives a new cluster its token floor, and does nothing if the cluster has a floor. Grants start Delay ms
+// later. The automatic floor has a resolution of one second, so without that delay, two clusters that are formed in
+// quick succession could issue the same tokens.
 type SetFloor struct {
 	Floor      lease.Token
 	Delay      int64
@@ -33,8 +34,9 @@ func (c SetFloor) apply(s *State) Result {
 	return Result{}
 }
 
-// RaiseFloor makes the next token larger than AtLeast. If that needs a higher rate limit, grants pause for Delay.
-// The rate limit never falls, because a sequence may be near it.
+// RaiseFloor makes the next token larger than AtLeast. If AtLeast is near or above the highest token that the rate
+// limit allows now, that limit rises too, and grants pause for Delay ms. The limit is never lowered, because it also
+// bounds sequences, which may be near it.
 type RaiseFloor struct {
 	AtLeast lease.Token
 	Delay   int64

@@ -6,8 +6,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Next takes Count values of a sequence, all or none. A new sequence starts above the floor and has the token
-// counter's rate limit, so that the cluster's next generation starts above all its values.
+// Next takes Count values of a sequence, all or none. A new sequence starts above the floor, and has the same rate
+// limit as tokens. So if the cluster is rebuilt later, its automatic floor is above all of the sequence's values.
 type Next struct {
 	Sequence string
 	Count    int64

@@ -14,9 +14,9 @@ import (
 const (
 	compactDone  = 0 // a success without a value; the number is zero
 	compactLease = 1 // a lease; the number is its token minus the previous token
-	compactRange = 2 // first value minus the previous range's last; then last minus first
-	// Any other result, as AppendResult encodes it. The number is how many leading bytes it shares with the previous
-	// such result, and the other bytes follow.
+	compactRange = 2 // a range; the number is its first value minus the previous range's last, and last-first follows
+	// compactOther is any result that the other kinds do not cover, as AppendResult encodes it. The varint's number is
+	// how many leading bytes it shares with the previous compactOther result, and its remaining bytes follow.
 	compactOther = 3
 
 	compactBits = 2
@@ -30,8 +30,8 @@ func storedResult(r Result, level int) string {
 	return string(AppendResult(make([]byte, 0, 128), stripDetails(r)))
 }
 
-// stripDetails returns r with each lease reduced to its resource and token, and each session to its ID. A retry gets the other
-// fields from the state at that time.
+// stripDetails returns r with each lease reduced to its resource and token, and each session to its ID. A retry gets
+// the other fields from the state at that time.
 func stripDetails(r Result) Result {
 	r.Lease = lease.Lease{Resource: r.Lease.Resource, Token: r.Lease.Token}
 	r.Session = lease.Session{ID: r.Session.ID}

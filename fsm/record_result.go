@@ -21,7 +21,8 @@ type Result struct {
 	Sequence lease.Sequence
 	Created  bool
 	Batch    []Result // Batch: one for each command
-	// Replayed marks the result of an earlier request. Err, Lease, Range and Session have their own field for that.
+	// Replayed reports that this is the stored result of an earlier request with the same idempotency key. A result
+	// that is an Err, Lease, Range or Session uses the Replayed field of that value instead.
 	Replayed bool
 }
 

@@ -28,11 +28,11 @@ type State struct {
 	staged     *stagedRestore // nil unless a restore is in progress
 
 	// Indexes. They are derived from the tables above, and are not in snapshots.
-	requests     btree.Map[string, requestRef] // by request ID: waiters, and leases with queued set
+	requests     btree.Map[string, requestRef] // by request ID: waiters, and leases with indexedByRequest
 	queues       *btree.BTreeG[queueEntry]
 	queueLengths btree.Map[string, int] // no entry for an empty queue
 	poolEntries  *btree.BTreeG[poolEntry]
-	freedSlots   *btree.BTreeG[slot] // the resources in entry.freed that pools wait for
+	freedSlots   *btree.BTreeG[slot] // slots of pools that the current entry has freed, and that a waiter could take
 	// members has each session's leases and waiters, as keys without values; see memberKey.
 	members         packed.Map
 	minHoldOf       btree.Map[string, *minHold] // by resource

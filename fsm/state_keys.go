@@ -106,8 +106,9 @@ func (s *State) refreshResult(r Result, ago time.Duration) Result {
 	return r
 }
 
-// remainingNow returns how much longer a resource is unavailable, for a stored error that is replayed. With a token,
-// that is until the token's lease ends. Without a token, it is the stored time, then, less the error's age, ago.
+// remainingNow updates the remaining time in a stored lease-held error, for a replay. If the error names a token, the
+// result is the time left of that token's lease, or 0 if it has ended. Otherwise it is then - ago: the remaining time
+// when the error was stored, minus the time since.
 func (s *State) remainingNow(token lease.Token, then, ago time.Duration) time.Duration {
 	if h, ok := s.leases.get(token); ok {
 		return s.remaining(&h)

@@ -56,9 +56,12 @@ func (s *State) size() int64 {
 	return s.usage.total.Bytes + int64(s.delays.Len())*delayBytes + int64(s.tombstones.Len())*tombstoneBytes
 }
 
-// withinShare reports whether an owner may take more of a shared limit. An API key may hold nine times what is still
-// free. So it stops at 90% when alone, and a larger user is always refused before a smaller one. Each API key may
-// always have a thousandth of the limit, because the total can exceed the limit, for example when the budget shrinks.
+// withinShare reports whether an owner (an API key) that uses own of a shared limit may take more, given the total use.
+// An owner may hold up to nine times what is still free. So a sole user stops at 90%, and a larger user is always
+// refused before a smaller one.
+//
+// Each owner may always have a thousandth of the limit. Otherwise all would be refused when the total exceeds the
+// limit, as after the budget shrinks.
 func withinShare[N int | int64](owner string, own, total, limit N) bool {
 	if owner == "" { // the cluster has no API keys
 		return total < limit

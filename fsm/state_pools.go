@@ -44,10 +44,11 @@ func (s *State) firstForSlot(at slot) (first uint64) {
 	return first
 }
 
-// nextInPool returns the arrival number of the next waiter of a pool to be granted, or zero, and its slot. It removes
-// from s.freedSlots the slots that no waiter of the pool can have.
+// nextInPool returns which waiter of a pool gets a freed slot next, by its arrival number, and that slot. The number is
+// zero if no waiter can have one. On the way, it removes from s.freedSlots the slots that none of them can have.
 //
-// Only the lowest remaining slot matters, because a waiter whose limit includes a higher slot includes the lowest too.
+// It returns the lowest usable slot. A waiter can take any slot below its limit, so a waiter that could take a higher
+// slot can take the lowest too.
 func (s *State) nextInPool(pool string) (arrival uint64, lowest slot) {
 	for {
 		lowest = slot{}
@@ -66,7 +67,7 @@ func (s *State) nextInPool(pool string) (arrival uint64, lowest slot) {
 	}
 }
 
-// markPoolFreed calls markFreed for every slot that a waiter of a pool could take.
+// markPoolFreed makes grantWaiters consider each slot of a pool below limit, except those that are known to be held.
 func (s *State) markPoolFreed(pool string, limit int) {
 	for _, name := range s.leases.uncachedSlots(pool, 0, limit) {
 		s.markFreed(name)

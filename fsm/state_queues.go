@@ -91,8 +91,8 @@ func (s *State) dequeue(w *waiter, reason lease.Reason) {
 		switch {
 		case w.limit == 0:
 			s.markFreed(name)
-		// A pool's waiter can block a vacant slot only while a temporary limit delays grants. Otherwise it would have
-		// taken that slot.
+		// The waiter was for a pool. It can have kept a vacant slot from others only if a limit was delaying grants,
+		// because it would otherwise have taken that slot. So only then do the pool's slots need another look.
 		case s.stalled:
 			s.markPoolFreed(name, int(w.limit))
 		}
@@ -181,8 +181,8 @@ func (s *State) grantWaiters() {
 	}
 }
 
-// grantSlot gives a waiter of a pool its slot, if that waiter is next. It returns the arrival number of the waiter that
-// is next afterwards, or zero.
+// grantSlot grants a freed slot to w, a waiter for a pool, unless another waiter is ahead of it. It returns the arrival
+// number of the pool's waiter that can be granted next, or zero.
 func (s *State) grantSlot(w *waiter) (next uint64) {
 	pool := w.resources[0]
 	next, at := s.nextInPool(pool)
@@ -199,8 +199,9 @@ func (s *State) grantSlot(w *waiter) (next uint64) {
 	return next
 }
 
-// grantWaiter grants resources to a waiter whose turn has come, or leaves it stalled at a temporary limit. It reports
-// false if it has rejected the waiter and the resources go to the next waiter at once.
+// grantWaiter grants resources to a waiter that is first in line for them. If the rate limit or the limit on leases
+// prevents that for now, the waiter stays queued. Any other error ends its wait. grantWaiter returns false if it has
+// ended the wait, and the resources should go to the next waiter at once.
 func (s *State) grantWaiter(w *waiter, resources []string) bool {
 	if err := s.checkLeaseQuota(&w.acquisition, w.leaseQuota); err != nil {
 		s.reject(w, err) // left at the head of the queue, the waiter would block other API keys
@@ -218,8 +219,8 @@ func (s *State) grantWaiter(w *waiter, resources []string) bool {
 		s.stalled = true
 	default: // the tokens are exhausted
 		s.reject(w, err)
-		// In a pool, the next waiter is not served until the next pass of grantWaiters. Released versions do the same,
-		// and replicas must agree.
+		// For a pool, return true although the waiter was rejected, so that the slot is not offered to the next waiter
+		// in this pass. Released versions do that, and all replicas must behave alike.
 		return w.limit == 0
 	}
 	return true
@@ -258,8 +259,8 @@ func withArrivals(set []uint64, arrivals ...uint64) []uint64 {
 	return set
 }
 
-// retryStalled reconsiders the waiters whose grants a temporary limit has delayed. It scans every queue, so it runs
-// only when the rate limit rises, and not in every entry.
+// retryStalled reconsiders the waiters whose grants were delayed by the rate limit or the limit on leases. It scans
+// every queue, so it runs only once in each second of authority time and when the floor changes, not in every entry.
 func (s *State) retryStalled() {
 	if !s.stalled {
 		return
@@ -275,7 +276,8 @@ func (s *State) retryStalled() {
 	})
 }
 
-// grantable reports whether w, which has no limit, is first in line for all its resources and they are vacant.
+// grantable reports whether w, which does not wait for a pool, is first in line for all its resources and they are
+// vacant.
 func (s *State) grantable(w *waiter) bool {
 	for _, name := range w.resources {
 		if first, _ := s.head(name); first != w.arrival || !s.vacant(name) {

@@ -50,9 +50,9 @@ func (s *State) checkSequenceLimits(c lease.Caller) *lease.Error {
 	return cmp.Or(over, s.checkMemory(c.Name))
 }
 
-// A deleted sequence leaves a tombstone: its last value and flags, under a hash of its name. A sequence of that
-// name resumes from it. One mark for all names would be smaller, but deleting a sequence that was started near
-// the maximum would then exhaust everyone's new sequences.
+// A deleted sequence leaves a tombstone: its last value and flags, under a hash of its name. A new sequence of that
+// name continues from the tombstone. A single highest value for all deleted sequences would take less memory. But
+// deleting a sequence that was started near the maximum would then exhaust every new sequence.
 //
 // Tombstones are never lowered or removed, so a hash collision can skip values but cannot repeat one.
 

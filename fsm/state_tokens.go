@@ -8,8 +8,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// continueAbove sets the floor, and moves the token counter to it. If the rate limit leaves no room above that floor,
-// grants pause for delay ms, and the limit then counts from the floor.
+// continueAbove sets the floor, and moves the token counter to it. If the rate limit would allow less than a second's
+// worth of tokens above the new floor, grants pause for delay ms. The limit then restarts from the floor or above.
 func (s *State) continueAbove(floor lease.Token, delay int64) {
 	if s.now < s.grantsFrom || floor > s.ceiling()-1<<lease.FloorShift {
 		from := max(s.grantsFrom, s.now+delay)

@@ -33,14 +33,14 @@ func unpackEnded(r packed.Record, superseded lease.Token) (e endedLease) {
 // history stores the most recently ended leases. Their positions are consecutive, and local to this node.
 type history struct {
 	records    packed.Queue
-	successors []lease.Token // endedLease.superseded of each record
+	successors []lease.Token // for each ended lease, the next token granted on one of its resources, or 0
 	first      uint64        // position of the oldest record
 	size       int64         // estimated bytes
 	scratch    []byte
 
 	// byToken and latest map to a record's position and the number of its lease's resources.
 	byToken packed.Map
-	latest  packed.Map // each resource's last lease, until that lease has a successor
+	latest  packed.Map // by resource: its last ended lease, until the resource is granted again
 }
 
 func (h *history) len() int { return h.records.Len() }
@@ -78,7 +78,9 @@ func (h *history) add(e *endedLease) {
 		if e.superseded == 0 {
 			h.latest.Set(name, value)
 		} else {
-			h.latest.Delete(name) // drop any earlier lease, which a restore can leave without a successor
+			// The resource has been granted again since e, so no ended lease is its latest. Remove any earlier entry,
+			// which a restore can leave behind.
+			h.latest.Delete(name)
 		}
 	}
 }

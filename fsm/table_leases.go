@@ -192,7 +192,8 @@ func unpackID(r *packed.Record) (id [16]byte) {
 // slotSet has one bit for each slot of a pool.
 type slotSet [lease.MaxLimit / 64]uint64
 
-// minCachedSlot keeps small pools, which are quick to search, out of the cache.
+// minCachedSlot is the lowest slot number that the cache of held slots records. Small pools are quick to search without
+// a cache.
 const minCachedSlot = 8
 
 // cacheSlot records that a slot is held, so that searches skip it. The cache may lack any slot and never affects a

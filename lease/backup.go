@@ -16,8 +16,8 @@ type RestoreRequest struct {
 // Restored is the result of a restore.
 type Restored struct {
 	Floor Floor
-	// Ended counts the resources whose leases can no longer be renewed. It omits leases that only store a fact, such as
-	// the records of named runs.
+	// Ended counts the resources whose leases can no longer be renewed. It omits leases that serve only as markers,
+	// such as those that record a job's finished runs.
 	Ended  int
 	Frozen []string // sequences that need a new start
 	// BlockedFor is about how long the last of the resources in Ended stays unavailable, unless its lease is released.

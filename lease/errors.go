@@ -94,7 +94,7 @@ type Error struct {
 	Detail string
 
 	Field        string        // CodeBadRequest: the invalid parameter
-	LowestStart  Token         // CodeBadRequest for a sequence's start that is too low: the lowest allowed one
+	LowestStart  Token         // CodeBadRequest, if a sequence's start was too low: the lowest start allowed
 	Holder       string        // CodeLeaseHeld: who holds the resource
 	CurrentToken Token         // CodeLeaseHeld, CodeLeaseLost: the token that now holds the resource
 	Remaining    time.Duration // CodeLeaseHeld: time to the holder's deadline; see also ReasonLockDelay, ReasonMinHold

@@ -17,8 +17,8 @@ type Recovery struct {
 	ClockDoubt string
 	// MaxFloor is the highest floor that is accepted without FloorRequest.Force.
 	MaxFloor Token
-	// Leases is the number of resources that are held. It omits leases that only store a fact, such as the records of
-	// named runs.
+	// Leases is the number of resources that are held. It omits leases that serve only as markers, such as those that
+	// record a job's finished runs.
 	Leases int
 	// BlockedMS is how many milliseconds the last of the held resources would stay unavailable after finishing the
 	// recovery, unless its lease is released.
@@ -54,7 +54,8 @@ type Pause struct {
 	// UnknownSequences are the sequences from which applications have requested values, and that the cluster does not
 	// know.
 	UnknownSequences []string
-	// Listening is how much longer applications should get to retry their requests, before the lists count as complete.
+	// Listening is how much longer to wait before RefusedStarts and UnknownSequences count as complete. The nodes learn
+	// of a sequence only when an application retries its request.
 	Listening time.Duration
 	// Overflowed are the nodes that have refused more starts than they could record. RefusedStarts is then incomplete.
 	Overflowed []string

@@ -24,13 +24,14 @@ func (b *Builder) Add(key string, value []byte) bool {
 	}
 	b.tail.insert(i, key, value, true)
 	if b.tail.full() {
-		// Move all but the largest key to a new leaf. The largest stays, as the lower bound of the keys that belong in
-		// the tail.
+		// The page that collects the largest keys is full, so move all but its last key to a new leaf. The last key
+		// stays, so that a later Add can tell whether its key belongs in this page or in the tree.
 		last := len(b.tail.slots) - 1
 		b.built.appendLeaf(b.tail.slice(0, last))
 		key, value, _ := b.tail.entry(last)
 		key, value = strings.Clone(key), strings.Clone(value)
-		b.tail = page{data: b.tail.data[:0], slots: b.tail.slots[:0]} // no string refers to data any more
+		// Reuse the page's memory. That is safe because the key and the value were cloned, so no string refers to it.
+		b.tail = page{data: b.tail.data[:0], slots: b.tail.slots[:0]}
 		b.tail.insert(0, key, []byte(value), true)
 	}
 	return true

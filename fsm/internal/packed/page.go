@@ -76,7 +76,8 @@ func (p *page) search(key string) (i int, found bool) {
 	if high < len(p.slots) && p.slots[high].head == head {
 		high = p.countBelow(uint64(head) + 1)
 	}
-	for i := high - 1; low < high; i = (low + high) / 2 { // new keys are often the largest
+	// Search the slots with an equal head by bisection, but try the last first, because new keys are often the largest.
+	for i := high - 1; low < high; i = (low + high) / 2 {
 		switch suffix := p.suffix(i); {
 		case suffix == key:
 			return i, true

@@ -21,7 +21,8 @@ type Queue struct {
 
 // QueueView reads a Queue.
 type QueueView struct {
-	// Each part is a series of records, encoded as texts.
+	// The records are in three parts, oldest first: head, the compressed chunks, and tail. Within each part, every
+	// record follows its length.
 	head   string
 	chunks []chunk
 	tail   []byte
@@ -106,7 +107,8 @@ func (v *QueueView) From(reached func(Record) bool) iter.Seq[Record] {
 	}
 }
 
-// skip returns the parts before the tail that may have a record for which reached is true.
+// skip returns what a search for the first record that satisfies reached must read, besides the uncompressed tail. It
+// omits the head and the leading chunks if all their records come before that record.
 func (v *QueueView) skip(reached func(Record) bool) (head string, chunks []chunk) {
 	if len(v.tail) > 0 {
 		if first, _ := cutText(immutable(v.tail)); !reached(Record(first)) {
