@@ -40,8 +40,8 @@ type Caller struct {
 
 var callers atomic.Int64
 
-// NewCaller returns a client that writes to history. Its holders are unique
-// among all callers of this process.
+// NewCaller returns a client that records its requests in history. The holder names in its acquires are unique among
+// all callers of this process.
 func NewCaller(name string, history *History) *Caller {
 	c := &Caller{Name: name, history: history, run: callers.Add(1)}
 	c.setCredentials(func() string { return "" }, nil)
@@ -257,7 +257,9 @@ func (c *Caller) send(ctx context.Context, endpoint string, r Record) Record {
 	r.Endpoint = endpoint
 	method, path, body := requestOf(&r)
 	if c.proxied && (r.Op == OpRevoke || r.Op == OpEnd) {
-		r.Key = c.unique() // a proxy may send the request twice, and without a key the retry would be refused
+		// Add an idempotency key, because a proxy may send the request twice. Without a key, the second attempt would
+		// be refused although the first succeeded.
+		r.Key = c.unique()
 	}
 	got := c.exchange(ctx, &r, method, path, body)
 	if r.Status != 0 {
@@ -305,7 +307,9 @@ func (c *Caller) roundTrip(ctx context.Context, method, target, key string, body
 		req.Header.Set("Content-Type", "application/json")
 	}
 	if key != "" {
-		req.Header["idempotency-key"] = []string{key} // with the canonical spelling, net/http would retry
+		// Use lower case, because net/http retries a request by itself if it finds the header Idempotency-Key. Each
+		// request must be sent exactly once.
+		req.Header["idempotency-key"] = []string{key}
 	}
 	if apiKey := (*c.apiKey)(); apiKey != "" {
 		req.Header.Set("Authorization", "Bearer "+apiKey)

@@ -31,8 +31,9 @@ func (got reply) fromProxy(status int) bool {
 	return !bytes.Contains(got.body, []byte(problemPrefix))
 }
 
-// readProxyReply stores what a proxy's response means to package client. The proxy has refused the request with a 3xx
-// or 4xx, and may have forwarded it otherwise. A read changes nothing, so its outcome is never unknown.
+// readProxyReply stores the outcome of a request to which a proxy responded instead of a node, by the rules of package
+// client. After a 3xx or 4xx, the request counts as refused. After any other status, the proxy may have forwarded it,
+// so the outcome is unknown, except for a read, which changes nothing.
 func readProxyReply(r *Record, got reply) {
 	r.Outcome, r.Detail = Unknown, fmt.Sprintf("the response is not from a node: %.100q", got.body)
 	if r.Status/100 == 3 || r.Status/100 == 4 || r.Op == OpGet || r.Op == OpQueue {

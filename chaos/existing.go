@@ -15,7 +15,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// existing is a cluster that the run did not start. Its client prepares, observes and cleans up, and records nothing.
+// existing is a cluster that the chaos run did not start. Its client makes the checks before the run, watches the
+// cluster's health, and cleans up. Those requests are not recorded in the history.
 type existing struct {
 	client *client.Client
 	prefix string
@@ -24,7 +25,7 @@ type existing struct {
 	leases, sessions bool
 	sequences        []string
 	// unhealthy is the number of members that were not healthy voters before the first fault, or -1 if the cluster's
-	// status is not available. No command has to repair those members.
+	// status is not available. The cluster counts as recovered from a fault once no more than that many are unhealthy.
 	unhealthy int
 	sent      int
 }

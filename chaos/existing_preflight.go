@@ -57,7 +57,8 @@ func (r *run) preflight(ctx context.Context, load *Load) error {
 			continue
 		}
 		err := p.try(e, ctx)
-		if p.permission == "operate" && len(r.Workloads) == 0 && isForbidden(err) { // the workload revocations is optional by default
+		if p.permission == "operate" && len(r.Workloads) == 0 && isForbidden(err) {
+			// Only the "revocations" workload needs this permission. Unless the user selected the workloads, skip it.
 			r.warn("the workload revocations did not run, because the API key lacks the permission operate:" + namespace)
 			load.Workloads = slices.DeleteFunc(Workloads(), func(name string) bool { return name == "revocations" })
 		} else if err != nil {
@@ -76,8 +77,9 @@ func (r *run) preflight(ctx context.Context, load *Load) error {
 	return r.preflightCommands(ctx, load)
 }
 
-// preflightCommands checks that the run can measure the effect of a fault command, which needs a lease and the
-// cluster's health. A failure is an error only if the run has commands in Config.Tolerate.
+// preflightCommands checks that the run can measure the effect of the user's fault commands. For that, it must be able
+// to hold a lease, and to read the cluster's health. A failure is an error only if the run has commands in
+// Config.Tolerate, which must cost no holder its lease.
 func (r *run) preflightCommands(ctx context.Context, load *Load) error {
 	e := r.existing
 	if !e.leases {
@@ -109,7 +111,8 @@ func (r *run) preflightCommands(ctx context.Context, load *Load) error {
 
 func isForbidden(err error) bool { return errors.Is(err, &lease.Error{Code: lease.CodeForbidden}) }
 
-// explain returns the cause and the remedy of a failed probe. It does not wrap err, which would select the exit code.
+// explain returns the cause and the remedy of a check that failed before the run. It does not wrap err, because the
+// process would then exit with the code for that kind of error.
 func (p probe) explain(who string, err error) error {
 	status, remedy := "", hint.Of(err)
 	switch {

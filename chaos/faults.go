@@ -93,7 +93,7 @@ type injector struct {
 type episode struct {
 	*injector
 	random *rand.Rand
-	// long makes the fault outlast a managed lease, so that holders must fail over to keep it.
+	// long makes the fault last longer than holdTTL, so that a client keeps its lease only by renewing on another node.
 	long bool
 }
 

@@ -24,9 +24,9 @@ func (e episode) transfer(ctx context.Context) (string, error) {
 	return "to " + to, err
 }
 
-// transferDegraded requests a leadership transfer just after a follower has failed, while it still counts as healthy.
-// The request may be refused. The follower stays down for longer than a managed lease lasts, so a transfer that
-// stops writes costs the holders their leases.
+// transferDegraded requests a leadership transfer just after a follower has failed, while that follower still counts as
+// healthy. The request may be refused. The follower stays down for longer than holdTTL. So if the transfer blocks
+// writes until the follower returns, clients lose their leases, which the checker reports.
 func (e episode) transferDegraded(ctx context.Context) (string, error) {
 	leader, err := e.leader(ctx)
 	if err != nil {
@@ -52,7 +52,8 @@ func (e episode) transferDegraded(ctx context.Context) (string, error) {
 }
 
 // blockedStderr stops reading the output of all nodes, as a stalled log collector does, and transfers leadership so
-// that they have something to log. A node that waits for its log costs the holders their leases.
+// that they have something to log. If a node blocks on its output, clients lose their leases, which the checker
+// reports.
 func (e episode) blockedStderr(ctx context.Context) (string, error) {
 	c, err := e.client(-1)
 	if err != nil {
@@ -64,8 +65,8 @@ func (e episode) blockedStderr(ctx context.Context) (string, error) {
 	return "all; " + transferAndOutlast(ctx, c, ""), nil
 }
 
-// transferAndOutlast requests a leadership transfer, which may be refused, and describes the result. It takes longer
-// than a managed lease lasts.
+// transferAndOutlast requests a leadership transfer, which may be refused, and describes the result. It returns only
+// after more than holdTTL, so that an outage during the transfer would make leases expire.
 func transferAndOutlast(ctx context.Context, c *client.Client, to string) string {
 	var holding sync.WaitGroup
 	holding.Go(func() { pause(ctx, holdTTL+time.Second) })

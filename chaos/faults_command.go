@@ -21,8 +21,8 @@ const maxCommandOutput = 4 << 10
 // errCutShort is the error of a command that the run had to stop.
 var errCutShort = fmt.Errorf("it was still running %v after the end of the run", commandTime)
 
-// commandFault is a shell command that injects a fault and repairs it. Its output goes to a new file in dir. At the end
-// of the run it gets until repairCtx is cancelled to finish, and then SIGTERM.
+// commandFault returns a fault that runs the user's shell command, which must both inject a failure and repair it. The
+// output goes to a new file in dir. A command that still runs when repairCtx is cancelled gets SIGTERM.
 func commandFault(repairCtx context.Context, dir, command string, tolerated bool) fault {
 	return fault{kind: command, tolerated: tolerated, inject: func(episode, context.Context) (string, error) {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -42,7 +42,9 @@ func commandFault(repairCtx context.Context, dir, command string, tolerated bool
 
 // runCommand waits for the shell to exit, and not for the processes that it has started in the background.
 func runCommand(ctx context.Context, command string, output *os.File) error {
-	input, unused, err := os.Pipe() // an empty stdin that is not /dev/null, which terminateForeground relies on
+	// Give the shell an empty pipe as stdin, not /dev/null. terminateForeground recognizes the shell's foreground
+	// commands by that pipe.
+	input, unused, err := os.Pipe()
 	if err != nil {
 		return err
 	}
@@ -62,8 +64,9 @@ func runCommand(ctx context.Context, command string, output *os.File) error {
 }
 
 // terminateForeground sends SIGTERM to a shell and to the commands that it waits for, but not to a node that it has
-// restarted in the background. They all share a process group, but POSIX gives a background command /dev/null in place
-// of the shell's input. Without /proc, the whole group gets the signal.
+// restarted in the background. They all share a process group, so it tells them apart by their stdin: a foreground
+// command inherits input, and POSIX gives a background command /dev/null. Without /proc, the whole group gets the
+// signal.
 func terminateForeground(shell int, input *os.File) error {
 	inputs, _ := filepath.Glob("/proc/[0-9]*/fd/0")
 	ours, err := input.Stat()

@@ -17,8 +17,8 @@ import (
 	"github.com/highwater/highwater/internal/launcher"
 )
 
-// longestWrite is the most that disk_slow delays a write. It is around the election timeout, and below the 2 s after
-// which a node calls its disk stalled.
+// longestWrite is the most that the fault disk_slow delays a write. It is around the election timeout, so that it
+// disturbs elections. It is below the 2 s after which a node treats its disk as stalled.
 const longestWrite = 500 * time.Millisecond
 
 // corruptFile corrupts a stopped node's data. The node either does not need that byte, or refuses to start and is
@@ -104,7 +104,7 @@ func (e episode) diskFrozen(ctx context.Context) (string, error) {
 		return "", err
 	}
 	e.linger(ctx)
-	e.linger(ctx) // wait twice, because a node notices a stalled disk only after 2 s
+	e.linger(ctx) // make the fault twice as long as usual, because a node notices a stalled disk only after 2 s
 	return e.name(i), launcher.ConfigOf(e.cluster).Disks[i].Thaw()
 }
 

@@ -82,8 +82,8 @@ func (e episode) newAddresses(ctx context.Context) (string, error) {
 		i := (first + k) % e.cluster.Size()
 		err := errors.Join(e.stop(i), e.cluster.Move(i), e.cluster.Start(i))
 		if err == nil {
-			// A restarting node knows only the addresses in its log, so this node's address must be stored before the next
-			// node moves.
+			// Wait until the cluster has stored this node's new address, before the next node moves. A restarting node
+			// knows only the addresses in its log, and could otherwise find no peer.
 			err = e.retry(func() error { return launcher.Healthy(e.repairCtx, e.cluster) })
 		}
 		if err != nil {

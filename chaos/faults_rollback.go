@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	// replacementTime is enough for a rollback that ends with the replacement of a node.
+	// replacementTime is how much of the run must be left for a rollback that spares one node. That node may diverge
+	// from the others, and must then be replaced.
 	replacementTime = 15 * time.Second
 	// quarantineTime is enough for a node to find that its state differs. Nodes compare their digests every second.
 	quarantineTime = 3 * time.Second
@@ -84,11 +85,12 @@ func (e episode) rollBackAllBut(ctx context.Context, spared int) (string, error)
 	return detail, err
 }
 
-// awaitQuarantine returns the node that has quarantined itself, or -1 once all have stayed ready for quarantineTime.
+// awaitQuarantine returns the node that has stopped serving because its state diverged, or -1 once all nodes have
+// stayed ready for quarantineTime.
 //
-// A node that kept newer data must not serve unless it wins the election. It may win just after a rolled-back node has
-// led in a term that both logs use. The rolled-back node then has entries of both logs, and finds out only by comparing
-// digests.
+// After a rollback, the node that kept its newer data must not serve unless it wins the election. If it wins, a
+// rolled-back node may diverge instead: that node may have led briefly, in a term that both logs use, and so have
+// entries of both. Only the comparison of state digests reveals that, which takes a moment.
 func (in *injector) awaitQuarantine() int {
 	for readySince := time.Now(); time.Since(readySince) < quarantineTime && in.repairCtx.Err() == nil; {
 		for i := range in.cluster.Size() {

@@ -35,7 +35,7 @@ type Load struct {
 	Workloads []string
 	// Registers are the databases of the register workload, which is skipped if there are none.
 	Registers []*Register
-	// Pause is a client's average delay between turns.
+	// Pause is a client's average delay between two runs of a workload.
 	Pause time.Duration
 	// APIKey and TLS are the clients' credentials. Without APIKey, the clients use HIGHWATER_API_KEY_FILE.
 	APIKey string
@@ -67,7 +67,7 @@ func (l Load) least(in time.Duration) Least {
 		for _, op := range w.ops {
 			least[op] = max(1, int(in/(5*time.Second)))
 			if op == OpHold {
-				least[op] = 1 + int(in/time.Minute) // each hold lasts for seconds
+				least[op] = 1 + int(in/time.Minute) // expect fewer, because each OpHold keeps its lease for seconds
 			}
 		}
 	}
@@ -114,7 +114,9 @@ func (l Load) Run(ctx context.Context, history *History) {
 	}
 	turns := slices.DeleteFunc(l.selected(), func(w workload) bool { return w.dedicated > 0 })
 	if len(turns) == 0 {
-		turns = workloads[:1] // add a workload, because events and outages are visible only with traffic
+		// Only workloads with their own clients were selected. Give the other clients the first workload, because
+		// events and outages are visible only with traffic.
+		turns = workloads[:1]
 	}
 	start("c", l.Clients, func(w *worker, ctx context.Context) {
 		for ctx.Err() == nil {
@@ -162,7 +164,8 @@ func (w *worker) shared(kind string) string {
 
 func sharedName(prefix, kind string, i int) string { return fmt.Sprintf("%s%s/%d", prefix, kind, i) }
 
-// sequenceKind is the kind of all sequences' names, so that a run knows what to delete.
+// sequenceKind is the segment after the prefix in the names of all sequences that the workloads use. With it, a run can
+// derive the names to delete afterwards.
 const sequenceKind = "numbers"
 
 func (w *worker) chance(oneIn int) bool { return w.random.IntN(oneIn) == 0 }

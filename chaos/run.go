@@ -76,7 +76,8 @@ type run struct {
 	existing *existing // nil with the run's own cluster
 	// guardedPostgres reports that the register's table exists.
 	guardedPostgres bool
-	// faultCtx is cancelled when Duration has passed, and repairCtx repairTime or commandTime later.
+	// faultCtx is cancelled when Duration has passed, and no new fault starts after that. repairCtx is cancelled
+	// repairTime or commandTime later, and ends the repair of the last fault.
 	faultCtx, repairCtx context.Context
 	// unrecovered reports that the cluster did not recover from the latest fault.
 	unrecovered bool

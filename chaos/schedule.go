@@ -26,7 +26,9 @@ func (r *run) injectFaults() {
 	for n := uint64(1); r.faultCtx.Err() == nil; n++ {
 		pause(r.faultCtx, time.Duration(random.IntN(800))*time.Millisecond)
 		if len(r.Tolerate) > 0 {
-			pause(r.faultCtx, holdTTL*2/3) // the availability check excuses a loss if two faults are closer than this pause
+			// Keep the faults apart. The checker excuses a lost lease if two faults are closer than this, so the run
+			// would prove nothing about either.
+			pause(r.faultCtx, holdTTL*2/3)
 		}
 		if len(kinds) == 0 || r.faultCtx.Err() != nil {
 			continue
@@ -118,8 +120,8 @@ func (r *run) noteOvertime(why string) (finished func()) {
 	}
 }
 
-// returnTime is the least time that a node gets to return after a command, in a run with Tolerate. A command can leave
-// the repair to a supervisor.
+// returnTime is the least time that a node gets to become healthy after a fault command has exited, in a run with
+// Config.Tolerate. The command may leave the restart to a supervisor, such as systemd.
 const returnTime = time.Minute
 
 // awaitRecovery waits until the cluster is healthy after a fault, and reports whether it is.
@@ -136,7 +138,9 @@ func (r *run) awaitRecovery(f fault) bool {
 			return
 		}
 		pause(ctx, returnTime)
-		select { // keep waiting until Duration has passed: a tolerated fault must never meet a degraded cluster
+		// Keep waiting for the recovery until the run ends. A fault that the cluster must tolerate may start only on a
+		// healthy cluster.
+		select {
 		case <-r.faultCtx.Done():
 		case <-ctx.Done():
 		}

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// The machine counts as stalled during a period in which a periodic probe loses at least stallThreshold.
+// A goroutine sleeps for stallProbeInterval again and again. The machine counts as stalled during a stallPeriod in
+// which those sleeps end late by a total of at least stallThreshold.
 const (
 	stallProbeInterval = 25 * time.Millisecond
 	stallPeriod        = 500 * time.Millisecond
@@ -19,9 +20,11 @@ const (
 // cpuStall names the stalls in which timers were late, or the CPUs overloaded.
 const cpuStall = "cpu"
 
-// recordStalls records when the machine itself is paused or overloaded, until stop is called. That affects all
-// nodes and clients at once, so the checker must not blame the cluster. Time spent in probe counts as lost.
-// A period also counts if probe reports an overload for half of it.
+// recordStalls adds a record to h for each period in which the test machine itself is paused or overloaded, until stop
+// is called. That affects all nodes and clients at once, so the checker must not blame the cluster.
+//
+// It sleeps for interval and calls probe, again and again. A period counts if late wake-ups and the time in probe add
+// up to stallThreshold, or if over half of its probes report an overload.
 func recordStalls(h *History, name string, interval time.Duration, probe func() (overloaded bool)) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup

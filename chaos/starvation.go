@@ -12,7 +12,7 @@ import (
 // run's own cluster, whose nodes reach each other through proxies in this process.
 var errStarved = errors.New("the chaos process was starved of CPU time")
 
-// maxStretch is the most by which starvation multiplies a timeout.
+// maxStretch limits how far a timeout is extended while this process lacks CPU time, as a multiple of the timeout.
 const maxStretch = 3
 
 // isStarved reports whether this process has lost too much of a period to judge the cluster's progress in it.
@@ -28,8 +28,9 @@ func timeLost(records []Record) (lost time.Duration) {
 	return lost
 }
 
-// runFor waits until this process has been able to run for a time, or ctx is done. It returns errStarved or
-// context.DeadlineExceeded. It measures for itself, because a stall is recorded only after a timer would have fired.
+// runFor waits for timeout, not counting the time in which this process got no CPU, or until ctx is done. It returns
+// errStarved if too much time was lost, and otherwise context.DeadlineExceeded. It does not use the history's records
+// of stalls, because a stall is recorded only after a timer would have fired.
 func runFor(ctx context.Context, timeout time.Duration) error {
 	began, ran := time.Now(), time.Duration(0)
 	for ; ran < timeout && time.Since(began) < maxStretch*timeout && ctx.Err() == nil; ran += stallProbeInterval {

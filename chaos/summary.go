@@ -57,7 +57,8 @@ type Recovery struct {
 	OutageMS int64 `json:"outage_ms"`
 	// RecoveryMS is the time from the repair until all nodes were ready voters.
 	RecoveryMS int64 `json:"recovery_ms,omitzero"`
-	// LeasesLost counts the managed leases that were lost, unless they were revoked or their holder was disconnected.
+	// LeasesLost counts the leases that a Go client lost although it was renewing them. It omits leases that the
+	// workload revoked, or whose holder it disconnected on purpose.
 	LeasesLost int `json:"leases_lost"`
 	// Inconclusive, if set, says why the fault proved nothing about availability.
 	Inconclusive string `json:"inconclusive,omitzero"`

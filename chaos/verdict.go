@@ -22,8 +22,9 @@ func (r *run) judge(s *Summary, load Load, records []Record) {
 	} else {
 		s.Violations = slices.Concat(s.Violations, r.failedCommands(s, records), r.missingFaults(s))
 	}
-	// Too few successful requests are a violation, unless the run lacked CPU time, or its faults disturbed a cluster that
-	// then recovered.
+	// Decide whether too few successful requests are excused, instead of being a violation. They are if the run lacked
+	// CPU time. They also are if the user's commands, or a stall of this machine, disturbed a cluster that then
+	// recovered.
 	stalledWhileTolerating := len(r.Tolerate) > 0 && s.StalledMS > 0
 	disturbed := len(r.Commands) > 0 || stalledWhileTolerating
 	recoveredFromDisturbance := disturbed && !r.unrecovered
@@ -80,7 +81,8 @@ func (r *run) failedCommands(s *Summary, records []Record) (found []Violation) {
 	return found
 }
 
-// missingFaults reports a run with too few faults, or too few of their effects.
+// missingFaults returns violations if the run injected too few faults, or if they caused too few unknown outcomes and
+// rejected stale writes. Such a run has tested too little.
 func (r *run) missingFaults(s *Summary) []Violation {
 	done := 0
 	for _, n := range s.Faults {
@@ -92,7 +94,8 @@ func (r *run) missingFaults(s *Summary) []Violation {
 			injecting -= min(injecting, time.Duration(fault.RecoveryMS)*time.Millisecond)
 		}
 	}
-	minEffects := 0 // a run with all faults and workloads must lose some responses and delay some writers
+	// A full run, with all faults and workloads, must cause at least this many unknown outcomes and stale writes.
+	minEffects := 0
 	if len(r.Endpoints)+len(r.Faults)+len(r.Workloads) == 0 && r.Clients >= 16 {
 		minEffects = int(r.Duration / (30 * time.Second))
 	}
@@ -103,7 +106,8 @@ func (r *run) missingFaults(s *Summary) []Violation {
 	)
 }
 
-// untestedTolerance returns why a run without violations has not shown that the cluster tolerates each of Tolerate.
+// untestedTolerance returns why a run without violations has still not shown that every command in Config.Tolerate
+// leaves all holders their leases.
 func (r *run) untestedTolerance(s *Summary, records []Record) (reasons []string) {
 	if len(r.Tolerate) == 0 {
 		return nil

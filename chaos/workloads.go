@@ -12,7 +12,8 @@ import (
 // workload is one way to use a cluster.
 type workload struct {
 	name string
-	// run is one turn of one of the load's clients, or the whole run of a dedicated client.
+	// run performs the workload once, and the load's clients call it repeatedly. If dedicated is set, it instead runs
+	// until ctx is done.
 	run func(*worker, context.Context)
 	// ops are the types of record that the workload must produce.
 	ops []Op

@@ -58,15 +58,17 @@ func (b *blackHole) RoundTrip(r *http.Request) (*http.Response, error) {
 	return b.RoundTripper.RoundTrip(r)
 }
 
-// holds competes with one other worker for a managed lease. Some leases are revoked. One worker in three loses
-// its network while it holds the lease, so that the lease expires and passes to the other.
+// holds competes with one other worker for a lease that the Go client renews in the background. Some leases are
+// revoked. One worker in three loses its network while it holds the lease, so that the lease expires and passes to its
+// competitor.
 func (w *worker) holds(ctx context.Context) {
 	network := &blackHole{RoundTripper: w.caller.http.Transport}
 	var transport *http.Client
 	if w.number%3 == 0 {
 		transport = &http.Client{Transport: network}
 	} else if w.number == 1 {
-		pause(ctx, holdTTL/3) // lets worker 0 go first, so that even a short run has an expiry
+		// Let worker 0 get the lease first. It loses its network, so even a short run has a lease that expires.
+		pause(ctx, holdTTL/3)
 	}
 	name := fmt.Sprintf("%sholds/%d", w.load.Prefix, w.number/2)
 	w.withClient(ctx, transport, func(ctx context.Context, c *client.Client) {
@@ -94,8 +96,8 @@ func (w *worker) holds(ctx context.Context) {
 // steadyHolders is the number of clients that run holdSteadily. Each begins at another endpoint.
 const steadyHolders = 3
 
-// holdSteadily keeps a lease for as long as it can. The holders of the workload holds come and go, so an outage
-// can end before any of them loses a lease.
+// holdSteadily keeps a lease for as long as it can, so that every long outage shows as a lost lease. The "holds"
+// workload cannot ensure that, because its clients keep their leases only briefly.
 func (w *worker) holdSteadily(ctx context.Context) {
 	w.withClient(ctx, nil, func(ctx context.Context, c *client.Client) {
 		w.recordHold(ctx, c, w.own("steady"), func(held *client.Held) bool {
@@ -119,7 +121,8 @@ func (w *worker) recordHold(ctx context.Context, c *client.Client, name string, 
 	r.Token, r.LiveFrom = held.Token(), h.Now()
 	var sampling sync.WaitGroup
 	sampling.Go(func() {
-		// Reading the clock first makes LiveUntil a time at which the context was certainly live.
+		// Read the clock before checking the lease's context, so that LiveUntil is a time at which the context was
+		// certainly not yet cancelled.
 		for r.Return = h.Now(); held.Context().Err() == nil; r.Return = h.Now() {
 			r.LiveUntil = r.Return
 			pause(held.Context(), 10*time.Millisecond)

@@ -14,7 +14,8 @@ import (
 
 const (
 	sharers = 16
-	// sharerInterval aligns the sharers' turns, so that their calls are batched without flooding the history.
+	// sharerInterval is how often the goroutines that share a client make their calls. They all start at the same
+	// moment, so that the client batches the calls, and then rest, so that the history stays small.
 	sharerInterval = 200 * time.Millisecond
 	// detailGaveUp marks an unknown outcome that a deliberately short deadline caused, and no fault.
 	detailGaveUp = "the caller gave up"
@@ -80,7 +81,9 @@ func (s *sharer) record(ctx context.Context, r Record) Record {
 			if impatient {
 				r.Detail = detailGaveUp
 			}
-		case e.Code == lease.CodeLeaseLost && e.Reason == "": // the client discarded a late success
+		case e.Code == lease.CodeLeaseLost && e.Reason == "":
+			// The client itself made this error, after discarding a success that arrived too late. The request may thus
+			// have been applied.
 			r.Outcome, r.Code = Unknown, ""
 		case e.Code == lease.CodeLeaseHeld && !e.Replayed:
 			r.HeldHolder, r.HeldToken, r.RemainingMs = e.Holder, e.CurrentToken, e.Remaining.Milliseconds()
