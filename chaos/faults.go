@@ -29,8 +29,8 @@ type fault struct {
 	inject func(e episode, ctx context.Context) (string, error)
 	// available, if not nil, reports whether a cluster supports the fault.
 	available func(ClusterConfig) bool
-	// tolerated means that a connected quorum remains, so no lease that the Go client renews (a managed lease) may be
-	// lost.
+	// tolerated means that a connected quorum remains during the fault, so no Go client may lose a lease that it is
+	// renewing.
 	tolerated bool
 	// alone means that no other fault may overlap this fault.
 	alone bool

@@ -15,7 +15,8 @@ var errStarved = errors.New("the chaos process was starved of CPU time")
 // maxStretch limits how far a timeout is extended while this process lacks CPU time, as a multiple of the timeout.
 const maxStretch = 3
 
-// isStarved reports whether this process has lost too much of a period to judge the cluster's progress in it.
+// isStarved reports whether this process went without CPU time for so much of a period that it cannot judge the
+// cluster's progress in that period.
 func isStarved(lost, period time.Duration) bool { return lost > period/4 }
 
 // timeLost returns by how much this process's timers were late in the recorded stalls.

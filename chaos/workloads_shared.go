@@ -17,7 +17,8 @@ const (
 	// sharerInterval is how often the goroutines that share a client make their calls. They all start at the same
 	// moment, so that the client batches the calls, and then rest, so that the history stays small.
 	sharerInterval = 200 * time.Millisecond
-	// detailGaveUp marks an unknown outcome that a deliberately short deadline caused, and no fault.
+	// detailGaveUp is the Detail of a record whose outcome is unknown because the workload chose a short deadline, not
+	// because of a fault.
 	detailGaveUp = "the caller gave up"
 )
 

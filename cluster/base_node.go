@@ -22,8 +22,8 @@ const logInterval = 10 * time.Second
 type baseLayer struct {
 	*lifecycle
 	cfg Config
-	// predecessors has the IDs of the clusters that this cluster replaces, besides those in the stored
-	// identity.
+	// predecessors has the IDs of old clusters whose nodes must exit if they connect, mainly from Config.Replaces. They
+	// are in addition to those in the stored identity.
 	predecessors []string
 	initial      member.List // --initial-cluster
 	serverID     raft.ServerID

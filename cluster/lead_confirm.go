@@ -21,8 +21,8 @@ import (
 func (p *proposer) confirm(index uint64, askTrust bool) (confirmed, trusted bool) {
 	n := p.node
 	if voters := n.members().Voters(); len(voters) > 1 {
-		// Followers learn of a commit with the next entry, and only then apply it. So commit an entry without effect,
-		// instead of waiting for commitTimeout.
+		// The followers must apply the entry at index before they can report its digest, and they learn of its commit
+		// only with the next entry. So commit an entry without effect, instead of waiting for commitTimeout.
 		if applied, err := p.commitLead(); err != nil || applied.Term != p.term {
 			return false, false
 		}
@@ -95,9 +95,9 @@ type agreement struct {
 	trusted bool // the member is sure to have every entry and vote that it ever stored
 }
 
-// collectAgreement queries members until ctx is done. The returned channel gets one value for each member that has the
-// same digest as this node at index or later. Unless needStatus is set, an agreement that the background comparison of
-// digests has found counts too, so that no new connection is needed.
+// collectAgreement queries members until ctx is done. The returned channel gets one value for each member whose state
+// matches this node's at index or later, as their digests show. Unless needStatus is set, a match that the regular
+// comparison of digests has found counts too, which saves a connection but leaves agreement.trusted false.
 func (n *leadLayer) collectAgreement(ctx context.Context, members member.List, index uint64, needStatus bool) <-chan agreement {
 	agreed := make(chan agreement, len(members))
 	for _, m := range members {

@@ -17,8 +17,9 @@ import (
 	"github.com/highwater/highwater/internal/quorum"
 )
 
-// selfRemovalDelay lets other changes go before a leader's own removal. Two nodes that are both being removed would
-// otherwise pass leadership back and forth, so quickly that authority time stalls.
+// selfRemovalDelay is how long a leader delays a request to remove itself, so that other changes go first. It handles
+// that request by transferring leadership. Two nodes that are both being removed would otherwise pass leadership back
+// and forth, so quickly that authority time stalls.
 const selfRemovalDelay = 250 * time.Millisecond
 
 // remove removes a member. It runs on the leader. stillWanted, if set, can veto the removal after the checks, which

@@ -15,8 +15,8 @@ func (n *Node) CheckPause() error {
 	return nil
 }
 
-// HasStoredPause reports whether the data directory holds a pause, from [Recovery.Pause] or [StorePause]. That has the
-// effect of [Config.Paused].
+// HasStoredPause reports whether [Recovery.Pause] or [StorePause] has marked the data directory as paused. The node
+// then refuses grants, as with [Config.Paused].
 func (n *Node) HasStoredPause() bool { return n.store.Paused() }
 
 // ClearStoredPause durably removes the pause in the data directory, if there is one, and the names of the sequences
@@ -31,10 +31,12 @@ func (n *Node) ClearStoredPause() error {
 	return n.store.SavePaused(false)
 }
 
-// NoteRefusedStart durably records that a pause has refused to start a sequence. The name must be valid.
+// NoteRefusedStart durably records that a request to start the named sequence was refused because the node is paused.
+// GetPause shows such names to the operator. The name must be valid.
 func (n *Node) NoteRefusedStart(name string) { n.refused.noteStart(name) }
 
-// NoteRefusedNext is NoteRefusedStart for a request for values.
+// NoteRefusedNext durably records that a request for values of the named sequence was refused because the node is
+// paused. It records only sequences that the node does not know.
 func (n *Node) NoteRefusedNext(name string) { n.refused.noteNext(name) }
 
 // GetPause returns the refused sequences that the responding members have recorded during the pause. It needs no

@@ -6,8 +6,8 @@ import "time"
 // fsync.
 const syncInterval = time.Second
 
-// syncCommitted makes the commit index durable while the node runs. A write of the log stores only the index that was
-// known before it, and without an fsync.
+// syncCommitted stores the commit index durably every syncInterval, while the node runs. Writes of the log record it
+// too, but without an fsync, and only as it was before that write.
 func (n *safetyLayer) syncCommitted() {
 	var synced uint64
 	for running := true; running; {

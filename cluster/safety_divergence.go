@@ -47,7 +47,8 @@ type divergence struct {
 	quarantined atomic.Pointer[lease.Error] // the error for every request; nil unless this node has diverged
 	dissenters  task.Value[[]string]        // the voters whose digests differ, sorted
 	comparisons task.Value[map[raft.ServerID]comparison]
-	// probed has the last probedDigest of each node. Probes use an open connection, so they continue when polls fail.
+	// probed maps each node's server ID to the last probedDigest that it sent on the connection for forwarded requests.
+	// That connection stays open, so those digests still arrive when polls, which dial, fail.
 	probed sync.Map
 	// doubtedAt is the latest index at which this node's state came into question: a voter's digest began to differ, or
 	// no majority agreed in time. A leader serves only once a quorum has confirmed its digest at that index or later.

@@ -16,9 +16,9 @@ func (n *baseLayer) paused() bool { return n.cfg.Paused != nil && n.cfg.Paused()
 // onlyJoins reports whether this node, while it is empty, must not help to form a cluster.
 func (n *baseLayer) onlyJoins() bool { return n.cfg.Formed && !n.paused() }
 
-// pauseRefusal returns the error that refuses grants if the unpaused voters that respond are not a majority, and some
-// voter is paused. So a node that an operator forgot to pause issues nothing, even if it leads, and a node that is
-// paused by mistake causes no outage.
+// pauseRefusal returns the error that refuses grants because voters are paused, or nil. Grants stop if some voter is
+// paused, and the unpaused voters that respond are not a majority. So one node that an operator forgot to pause issues
+// nothing, even if it leads, and one node that is paused by mistake causes no outage.
 func (n *baseLayer) pauseRefusal() *lease.Error {
 	if !n.paused() && len(n.network.Paused()) == 0 {
 		return nil
@@ -37,8 +37,8 @@ func (n *viewLayer) mayGrant() bool {
 	return !n.paused() && n.age() != unknownAge && n.pauseRefusal() == nil
 }
 
-// blockingPauses returns the paused voters, or nil if the others that respond are a majority. The voters named in
-// absent count as not responding.
+// blockingPauses returns the paused voters if they stop grants. It returns nil if the unpaused voters that respond are
+// a majority. The voters named in absent count as not responding.
 func (n *baseLayer) blockingPauses(voters member.List, absent ...string) (paused []string) {
 	others, serving := n.network.Paused(), 0
 	for _, m := range voters {

@@ -123,8 +123,9 @@ func (s *snapshotter) keepTrailing(size int64) error {
 	return s.node.transport.Reconfigure(func(c *raft.ReloadableConfig) { c.TrailingLogs = trailing })
 }
 
-// bytesToKeep returns how much log the next snapshot leaves. Raft (v1.7.3, compactLogs) disregards followers. A
-// follower that installs a snapshot more slowly than the leader takes them would need another, forever.
+// bytesToKeep returns how many bytes of log to keep behind the next snapshot. It keeps more while a follower catches
+// up, because Raft (v1.7.3, compactLogs) disregards followers when it compacts. Otherwise, a follower that installs
+// snapshots more slowly than the leader takes them would always need another.
 func (s *snapshotter) bytesToKeep() int64 {
 	n := s.node
 	if !s.catchingUp.Swap(false) {
@@ -166,8 +167,9 @@ func (r replica) Snapshot() (raft.FSMSnapshot, error) {
 	return confirmedSnapshot{snapshot, r.node, r.Info().Index}, err
 }
 
-// confirmedSnapshot is stored only if another voter has computed the same state. A follower that installs a snapshot
-// agrees with its sender ever after, so a wrong snapshot would turn one diverged node into a majority.
+// confirmedSnapshot is a snapshot that is stored only if another voter has computed the same state. A follower that
+// installs a snapshot takes over its sender's state and digest. So the snapshot of one diverged node could otherwise
+// give that node a majority.
 type confirmedSnapshot struct {
 	raft.FSMSnapshot
 	node  *Node

@@ -20,8 +20,8 @@ const (
 	// up the tokens. It is measured from the highest token that the state's rate limit allows now (fsm.Info.Ceiling).
 	// That value follows authority time, and so falls behind the clocks while the cluster is down or idle.
 	maxFloorAdvance = 180 * tokensPerDay
-	// maxFloorLag is how far a running leader lets fsm.Info.Ceiling fall behind the automatic floor before it advances
-	// the floor.
+	// maxFloorLag is how far the highest token that the rate limit allows (fsm.Info.Ceiling) may fall behind the
+	// automatic floor, as it does in an idle cluster. Beyond that, the leader advances the floor.
 	maxFloorLag  = 30 * tokensPerDay
 	tokensPerDay = lease.Token(24*60*60) * lease.TokensPerSecond
 

@@ -23,8 +23,9 @@ func (n *viewLayer) age() time.Duration {
 	return n.freshness.age()
 }
 
-// freshness tracks how current the state is. A leader learns it from its commits. A follower probes the
-// leader and counts from when it asked, so clocks are never compared.
+// freshness tracks the last time at which this node's state was known to be current. A leader learns that from its
+// commits. A follower asks the leader regularly, and counts from when it asked, so the nodes' clocks are never
+// compared.
 type freshness struct {
 	applied, term func() uint64 // return the node's current applied index and term
 

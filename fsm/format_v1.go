@@ -11,8 +11,8 @@ import (
 )
 
 // version1 is the format of entries and snapshots from before queues, sessions, idempotency keys, history and events.
-// It is read but never written. Its entries still create no history or events, so that a node which applies them has
-// the same state as one that loads their snapshot.
+// It is read but never written. Applying such an entry creates no history or events, because a snapshot of version 1
+// has none. A node that replays the entries thus reaches the same state as a node that loads the snapshot.
 const version1 = 1
 
 // decodeV1Command is DecodeCommand for version 1.

@@ -83,7 +83,8 @@ func (s *State) Info() Info {
 	}
 	if i.Budget != 0 && i.Size > i.Capacity/2 {
 		if expires, ok := s.keys.lastExpiry(); ok {
-			// Advance time when the idempotency keys expire, or an idle cluster would stay full.
+			// The state is over half full, so make the leader advance time when the idempotency keys expire. An idle
+			// cluster would otherwise keep them, and could stay full.
 			at(expires + 1)
 		}
 	}

@@ -8,10 +8,12 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Acquire grants free resources, all or none, or joins their queues.
+// Acquire grants free resources, all or none, or joins their queues. There are two kinds of retry:
 //
-// A node's retry has the same Request, and finds the lease or queue position of the first attempt. A client's retry
-// has the same Key and a new Request, and takes them over.
+//   - The receiving node sends the command again with the same Request ID. It finds the lease or queue position of the
+//     first attempt.
+//   - The client retries with the same idempotency Key, and gets a new Request ID. It takes over that lease or
+//     position.
 type Acquire struct {
 	Resources []string // 1 to lease.MaxResources, in request order
 	Holder    string
@@ -156,7 +158,7 @@ func (c Acquire) resume(s *State, at requestRef) Result {
 // takeOver gives a waiter's queue position to a retry with the same idempotency key. The earlier attempt's wait ends
 // with lease.ReasonWaitAgain.
 func (c *Acquire) takeOver(s *State, w *waiter) Result {
-	if c.Request == w.request { // the receiving node has repeated its own attempt
+	if c.Request == w.request { // the same request ID: the node has sent the command twice, so change nothing
 		return s.resultOf(requestRef{arrival: w.arrival})
 	}
 	again := s.stillQueuedError(w)

@@ -29,7 +29,8 @@ func (c AdvanceFloor) apply(s *State) Result {
 		return Result{Err: s.checkGranting()}
 	}
 	s.continueAbove(max(c.Floor, s.counter), c.Delay)
-	// Deleted sequences need no change, because they resume above the floor anyway.
+	// Move every sequence without an explicit start up to the floor. Deleted sequences need no change, because they
+	// resume above the floor anyway.
 	for name, q := range s.sequences.Copy().Scan {
 		if !q.explicitStart && q.last < s.floor {
 			q.last = s.floor

@@ -204,7 +204,8 @@ func (s *State) grantSlot(w *waiter) (next uint64) {
 // ended the wait, and the resources should go to the next waiter at once.
 func (s *State) grantWaiter(w *waiter, resources []string) bool {
 	if err := s.checkLeaseQuota(&w.acquisition, w.leaseQuota); err != nil {
-		s.reject(w, err) // left at the head of the queue, the waiter would block other API keys
+		// The owner is over its quota. End the wait, because at the head of the queue it would block other API keys.
+		s.reject(w, err)
 		return false
 	}
 	h := liveLease{acquisition: w.acquisition, indexedByRequest: true, waited: s.now - w.since}

@@ -69,7 +69,8 @@ func (s *State) raiseTombstone(hash uint64, q sequence) {
 	s.tombstones.Set(hash, q)
 }
 
-// chargeSequences adds all sequences to a ledger that has none.
+// chargeSequences adds each sequence to the usage of the API key that created it. s.usage must not count any sequence
+// yet.
 func (s *State) chargeSequences() {
 	for name := range s.sequences.Scan {
 		owner, _ := s.creators.Get(name)

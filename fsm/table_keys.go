@@ -16,7 +16,8 @@ type keyTable struct {
 	scratch  []byte
 }
 
-// A zero byte in an owner is escaped, so that names are unique and sort by owner, then by text.
+// An idempotency key is stored under its owner, ownerEnd and its text. A zero byte in the owner becomes escapedZero, so
+// that these names are unique and sort by owner, then by text.
 const (
 	ownerEnd    = "\x00\x00"
 	escapedZero = "\x00\x01"

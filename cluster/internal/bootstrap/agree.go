@@ -254,7 +254,8 @@ func judge(cfg Config, own member.Identity, responses []response) (members membe
 	return members, waiting, nil
 }
 
-// checkState returns an error if the responding node's cluster was formed without this instance.
+// checkState returns an error if the node that sent r belongs to a cluster that was formed without this node, or with
+// another data directory under this node's ID.
 func checkState(own member.Identity, r response) error {
 	switch m, ok := r.status.Initial.Find(own.NodeID); {
 	case !ok:

@@ -41,8 +41,8 @@ type Config struct {
 
 	// Join asks a running cluster to add this node and returns the cluster's ID. If nil, a new cluster is formed.
 	Join func(context.Context) (clusterID string, err error)
-	// Find, if set, returns the ID of the cluster that Join would ask, or "" if there is none yet. An error
-	// means that there may be one, so no cluster is formed.
+	// Find, if set, returns the ID of the cluster that runs at the --join address, or "" if there is none yet. An error
+	// means that a cluster may be running there, so no new cluster is formed.
 	Find func(context.Context) (clusterID string, err error)
 
 	InitialCluster member.List // from member.ParseList

@@ -78,7 +78,8 @@ type Status struct {
 	// Paused means that the node is set to refuse grants, as during a recovery. The cluster issues tokens and sequence
 	// values only while a majority of the voters is not paused.
 	Paused bool `json:"paused,omitempty"`
-	// RefusedSequences has some of the sequences that the node was asked for during a pause.
+	// RefusedSequences names sequences whose requests the node has refused while it was paused, as many as fit into a
+	// handshake.
 	RefusedSequences RefusedSequences `json:"refused_sequences,omitempty"`
 	// LeaderPriority is the value of --leader-priority.
 	LeaderPriority int `json:"leader_priority,omitempty"`
@@ -109,14 +110,15 @@ type RefusedSequences struct {
 	Overflowed bool `json:"overflowed,omitzero"`
 }
 
-// Withheld says why the leader does not transfer leadership to a voter that priorities prefer.
+// Withheld says why the leader does not yet transfer leadership to a voter with a higher --leader-priority.
 type Withheld struct {
 	Reason string `json:"reason"`
 	// Until is when the delay ends, by the leader's clock. It is zero if the delay lasts as long as Reason applies.
 	Until time.Time `json:"until,omitzero"`
 }
 
-// Conflict says that another cluster's leader has dialed a node of this cluster as its own member.
+// Conflict reports a split brain: the leader of another cluster has dialed a node of this cluster, because it counts
+// that node among its own members.
 type Conflict struct {
 	Node      string `json:"node"`
 	ClusterID string `json:"cluster_id"` // the other cluster

@@ -13,11 +13,12 @@ func limitCommit(req *raft.AppendEntriesRequest) {
 	req.LeaderCommitIndex = min(req.LeaderCommitIndex, lastIndexOf(req))
 }
 
-// dropCompacted rewrites a request that starts before this node's log so that it starts after the newest snapshot.
-// A snapshot has only committed entries, which match those of every current leader.
+// dropCompacted handles a request whose first entries this node has already compacted into a snapshot. It removes those
+// entries, so that the request starts after the newest snapshot. That is safe, because a snapshot has only committed
+// entries, which match those of every current leader.
 //
-// A leader sends such a request after it has missed a response. Raft would reject it, the leader would go further
-// back and send an older snapshot, and the two would repeat that without end.
+// A leader sends such a request after it has missed a response. Raft would reject it, the leader would go further back
+// and send an older snapshot, and the two nodes would repeat that without end.
 func (t *Transport) dropCompacted(req *raft.AppendEntriesRequest) {
 	end := lastIndexOf(req)
 	first, err := t.store.Log.FirstIndex()

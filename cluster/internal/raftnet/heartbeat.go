@@ -39,9 +39,9 @@ func (t *Transport) silence(r *raft.Raft) time.Duration {
 	return min(time.Since(r.LastContact()), time.Since(t.heardAt.Load()))
 }
 
-// Leader is Raft's LeaderWithID, except that a candidate forgets a silent leader, as a follower does. Raft leaves a
-// node a candidate when it gets a snapshot, or entries during an election that TimeoutNow started. It records their
-// sender as the leader, and would name it until the next term.
+// Leader is Raft's LeaderWithID, except that a candidate forgets a silent leader, as a follower does. A node can stay a
+// candidate although it has a leader: when it gets a snapshot, or gets entries during an election that TimeoutNow
+// started. Raft records the sender as the leader, and would keep naming it until the next term, even if it dies.
 func (t *Transport) Leader() (raft.ServerAddress, raft.ServerID) {
 	r := t.raft()
 	if r.State() == raft.Candidate && t.silence(r) >= t.timeout {
@@ -56,7 +56,8 @@ func (f *follower) heard(sent time.Time, term uint64, accepted bool) {
 	defer f.mu.Unlock()
 	f.heartbeatAt = time.Now()
 	f.heartbeats.add(f.heartbeatAt.Sub(sent))
-	f.roundTrip = f.heartbeats.least() // the fastest, so that a busy machine does not seem distant
+	// Use the fastest recent heartbeat, so that delays on a busy machine are not mistaken for network latency.
+	f.roundTrip = f.heartbeats.least()
 	if accepted {
 		f.followedTerm, f.followedAt = term, sent
 	}
@@ -69,7 +70,8 @@ func (f *follower) heard(sent time.Time, term uint64, accepted bool) {
 func (t *Transport) LedAt(term uint64) time.Time {
 	var times []time.Time
 	voters, needed := t.otherVoters()
-	// Read the clock before checking the term, so that this node still led at that time.
+	// A sole voter needs no heartbeats. Read the clock before checking the term, so that this node still led at the
+	// returned time.
 	now := time.Now()
 	if needed == 0 && t.checkTerm(term) == nil {
 		return now
@@ -81,7 +83,8 @@ func (t *Transport) LedAt(term uint64) time.Time {
 		}
 		f.mu.Unlock()
 	}
-	// Check the term last, because the voters that were read above must be those of that term's leader.
+	// Check last that this node still leads in term. Otherwise the voters that were read above could be from a later
+	// leader's configuration.
 	if needed == 0 || len(times) < needed || t.checkTerm(term) != nil {
 		return time.Time{}
 	}

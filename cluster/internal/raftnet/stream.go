@@ -23,8 +23,8 @@ import (
 // the same term again, and a failed write stops the node (Ongaro's dissertation, section 10.2.1).
 
 const (
-	// sparePause is how long the leader pauses the stream to a follower that the quorum did not need, unless that
-	// follower is over spareLag entries behind.
+	// sparePause is how long the leader delays new entries to a follower if the last ones were committed without that
+	// follower, so that more entries share one write. A follower that is over spareLag entries behind is not delayed.
 	sparePause = 10 * time.Millisecond
 	spareLag   = 4
 	// streamCheck is how often an idle stream checks that it is still needed, and the pause after a failed dial.
@@ -57,7 +57,7 @@ type stream struct {
 	sent, sentTerm uint64        // the last entry that is acknowledged or in flight
 	inFlight       []sentAppend
 	bytes          int    // the size of the requests in flight
-	stuckAt        uint64 // the index of an entry that Raft itself must send
+	stuckAt        uint64 // the index of an entry that the stream cannot send, such as a configuration; or 0
 	pausedUntil    time.Time
 }
 

@@ -10,9 +10,9 @@ import (
 	"github.com/highwater/highwater/internal/quorum"
 )
 
-// Raft gives every election the same time, and starts another if the votes are late. On slow disks they always are. So
-// the transport sets Raft's election timeout for each election. A pre-vote needs no disk and keeps the configured
-// timeout, so a candidate that is cut off retries as often as ever.
+// Raft gives every election the same time, and starts another election if the votes are late. Votes must be stored, so
+// on slow disks they are always late. The transport therefore sets Raft's election timeout for each election. A
+// pre-vote needs no disk and keeps the configured timeout, so a candidate that is cut off does not retry less often.
 
 const (
 	// electionWrites is how many writes an election can need in a row: term and vote, on the candidate and then on a
@@ -143,8 +143,8 @@ func (t *Transport) setTimeout(timeout time.Duration) {
 	}
 }
 
-// reloadTimers makes Raft read its timeouts, which it does whenever the heartbeat timeout is lowered. The caller holds
-// t.timer.mu.
+// reloadTimers makes Raft restart its timers with the current timeouts. Raft does that only when the heartbeat timeout
+// is lowered, so reloadTimers raises it by a nanosecond and lowers it again. The caller holds t.timer.mu.
 func (t *Transport) reloadTimers() {
 	for _, heartbeat := range []time.Duration{t.timeout + 1, t.timeout} {
 		err := t.Reconfigure(func(c *raft.ReloadableConfig) {

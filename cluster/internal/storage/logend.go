@@ -36,7 +36,8 @@ type logEnd struct {
 }
 
 // SetCommitted makes the next write of the log also record that the entries up to index are committed. It must not wait
-// for logEnd.mu: a stalled disk would then block Raft outside the write gate, where nothing detects the stall.
+// for logEnd.mu, which is held during writes. On a stalled disk Raft would block here, where no timer detects the
+// stall.
 func (s *Store) SetCommitted(index uint64) { s.end.pending.Store(index) }
 
 // SyncCommitted durably records that the entries up to index are committed, and adds them to History. The log must

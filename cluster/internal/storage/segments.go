@@ -75,8 +75,9 @@ func (w segmentWriter) Append(entries []types.LogEntry) error {
 	return w.store.Stable.SetUint64(usedSegmentsKey, w.id+1)
 }
 
-// segmentList passes raft-wal's background updates of its segment list through the write gate, and records which
-// segments are mostly empty, for ShortSegments.
+// segmentList wraps raft-wal's list of segments, which raft-wal updates in the background. It passes those writes
+// through writeGate, which detects stalls and failures. It also records which segments are mostly empty, for
+// ShortSegments.
 type segmentList struct {
 	types.MetaStore
 	store *Store
