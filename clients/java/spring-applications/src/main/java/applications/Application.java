@@ -39,7 +39,10 @@ class Application {
       work.run();
     }
 
-    /** No run can succeed, but that must not keep the application from starting. */
+    /**
+     * A job whose lockAtLeastFor exceeds the cluster's limit of 24 h. It can never get its lease,
+     * but that must not keep the application from starting.
+     */
     @SchedulerLock(name = "weekly", lockAtLeastFor = "48h", lockAtMostFor = "72h")
     public void weekly() {}
 
@@ -50,7 +53,8 @@ class Application {
   }
 
   static ConfigurableApplicationContext start(Design design, Database database, boolean fencing) {
-    // The names are those of Boot 3.5 and of Boot 4. Boot ignores the ones that it lacks.
+    // Exclude auto-configurations by their class names in both Boot 3.5 and Boot 4. Boot ignores
+    // the names that it lacks.
     String excluded = "org.springframework.boot.autoconfigure.batch.BatchAutoConfiguration";
     if (design.manager() != Design.Manager.JPA) {
       excluded +=

@@ -37,7 +37,10 @@ import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.support.TransactionTemplate;
 import org.yaml.snakeyaml.Yaml;
 
-/** Runs the fenced blocks that blocks_test.go dictates, in the protocol of blocktest.Runner. */
+/**
+ * A test program that runs the fenced transactions which blocks_test.go describes on standard
+ * input, and prints their outcomes. The Go type blocktest.Runner defines the protocol.
+ */
 final class Blocks {
   private static final BlockingQueue<String> INPUT = new LinkedBlockingQueue<>();
   private static final Map<String, ApplicationContext> APPLICATIONS = new HashMap<>();
@@ -73,7 +76,7 @@ final class Blocks {
     reader.start();
     try (Client client = Client.builder().endpoints(args[0]).build()) {
       for (String line = nextLine(); !line.isEmpty(); line = nextLine()) {
-        Map<String, Object> start = new Yaml().load(line); // JSON is YAML
+        Map<String, Object> start = new Yaml().load(line); // the line is JSON, which YAML can parse
         String[] helperAndUrl = start.get("helper").toString().split(" ", 2);
         Lease lease = client.hold(start.get("resource").toString(), HoldOptions.noWait());
         boolean continues = (Boolean) start.get("continues");
@@ -98,7 +101,10 @@ final class Blocks {
     INPUT.add("");
   }
 
-  /** Keeps an interruption pending, as work that never waits would. */
+  /**
+   * Waits for the next line of input. An interrupt does not end the wait and stays pending, as it
+   * would in work that never blocks.
+   */
   private static String nextLine() {
     try {
       return INPUT.take();
@@ -142,7 +148,11 @@ final class Blocks {
     }
   }
 
-  /** In Spring, an exception that is not Highwater's means what it does without the starter. */
+  /**
+   * Reports whether the error tells the application that nothing was saved. In Spring, an exception
+   * that is not Highwater's has its ordinary meaning: a rollback, unless the work has itself
+   * committed.
+   */
   private boolean meansRollback(RuntimeException error) {
     if (helper.startsWith("spring") && !(error instanceof HighwaterException)) {
       return !committedItself;
@@ -226,7 +236,7 @@ final class Blocks {
           try {
             execute(connection, stepAndSql[1]);
           } catch (SQLException expected) {
-            // The job carries on.
+            // Ignore the error, to test work that continues after a failed statement.
           }
         }
         case "timeout" -> {

@@ -27,9 +27,10 @@ import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 
 /**
- * Checks the starter's rule on the applications that its arguments seed: with no competing holder,
- * an application behaves as it does with fencing off; with one, the result is right or the call
- * throws. clients/java/applications_test.go prepares the servers.
+ * Tests the Spring Boot starter on applications that are generated from the seeds in the arguments.
+ * Without a competing holder, an application must behave as it does with fencing off. With a
+ * competing holder, the result must be right, or the call must throw.
+ * clients/java/applications_test.go prepares the servers.
  */
 public final class Comparison {
   private static final int BALANCE = 100;
@@ -84,11 +85,13 @@ public final class Comparison {
     }
     try (var on = Application.start(design, guarded, true)) {
       for (int i = 0; i < programs.size(); i++) {
-        if (design.refreshes() && i == 1) { // the first program has started the pool
+        // Refresh Spring Cloud's beans after the first job, which has started the pool.
+        if (design.refreshes() && i == 1) {
           check("a refresh", () -> on.getBean(ContextRefresher.class).refresh());
         }
         Program program = programs.get(i);
-        if (program.access() == Work.Access.OTHER_SOURCE) { // the last one
+        // This job comes last, so no earlier job should have touched the other data source.
+        if (program.access() == Work.Access.OTHER_SOURCE) {
           check(name + ": an unused data source", () -> otherSourceWasLeftAlone(on));
         }
         compare(name, design, program, on, expected.get(i));
@@ -104,7 +107,9 @@ public final class Comparison {
   }
 
   /**
-   * If no run breaks the rule, this prints those that succeeded, to compare them between releases.
+   * Runs one job with fencing on, alone and against competitors, and compares the results with
+   * {@code off}, its result with fencing off. If all are correct, prints the runs that succeeded,
+   * so that releases can be compared.
    */
   private void compare(
       String name,
@@ -113,7 +118,9 @@ public final class Comparison {
       ConfigurableApplicationContext on,
       Program.Outcome off) {
     List<Program> variants = new ArrayList<>(List.of(program.alone()));
-    if (off.failure() == null) { // otherwise the job may fail before the competitor's turn
+    // Add competitors only to a job that succeeds with fencing off. Another job may fail before the
+    // competitor gets to write.
+    if (off.failure() == null) {
       variants.addAll(program.contested());
       if (program.access().reliesOnTheSeal() && !program.readsLaggingReplica(design)) {
         variants.add(Program.afterStalledPredecessor(program.access()));
@@ -188,7 +195,8 @@ public final class Comparison {
 
   private void missingGuardIsRefusedAtStartup() {
     if (plain.url().startsWith("jdbc:mariadb:")) {
-      return; // there, one guard serves all databases of the server
+      // On MariaDB, one guard serves all databases of the server, so none lacks a guard.
+      return;
     }
     try {
       Application.start(Design.simple(OtherSource.Kind.NONE), plain, true).close();
@@ -208,7 +216,10 @@ public final class Comparison {
     }
   }
 
-  /** The pool stays full for longer than the client's timeout of 5 s, but not than its own. */
+  /**
+   * Checks that a seal waits for a full connection pool. The pool stays full for longer than the
+   * client's timeout of 5 s, but not for as long as the pool's own timeout.
+   */
   private static void jobWaitsForAFullPool(ConfigurableApplicationContext context) {
     var pool = context.getBean("pool", HikariDataSource.class);
     var ran = new AtomicBoolean();
@@ -257,7 +268,7 @@ public final class Comparison {
     context.close();
     closed.set(true);
     job.join();
-    rival.hold(name, HoldOptions.noWait()).close(); // the job has released it
+    rival.hold(name, HoldOptions.noWait()).close(); // fails unless the job has released its lease
   }
 
   private static CompletableFuture<Void> startJob(

@@ -19,7 +19,10 @@ import javax.sql.DataSource;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 
-/** Prepares and observes a database from outside the application, and plays its competitor. */
+/**
+ * Prepares and observes a database from outside the application, and writes to it as a competing
+ * lease holder.
+ */
 final class Database {
   static final int COMPETITORS_AMOUNT = 1000;
 
@@ -66,7 +69,10 @@ final class Database {
         "INSERT INTO tags VALUES (ID, 'old')");
   }
 
-  /** Takes the account's lease, even from a holder, and adds to its amount or to its children. */
+  /**
+   * Writes to an account as a competing holder, after ending any current lease. Adds to the
+   * account's amount or, with {@code onChildren}, inserts a line and a tag.
+   */
   void compete(String id, boolean onChildren) {
     client.get(id).ifPresent(holder -> endLease(id, holder.token()));
     if (onChildren) {
@@ -84,7 +90,8 @@ final class Database {
   }
 
   /**
-   * Takes and loses the account's lease. The result writes late, which the job's seal must stop.
+   * Acts as a stalled earlier holder, by taking and losing the account's lease. The returned action
+   * presents the old token, and fails unless the job's seal makes the guard reject it.
    */
   Runnable stallAsHolder(String id) {
     Lease lease = client.hold(id, HoldOptions.noWait().ttl(Duration.ofHours(1)));
@@ -151,7 +158,10 @@ final class Database {
     }
   }
 
-  /** To the holder, this is like an expiry during a pause: it learns of it only later. */
+  /**
+   * Releases a lease behind its holder's back. The holder learns of that only later, as it would of
+   * an expiry while its process was paused.
+   */
   private static void endLease(String name, long token) {
     String node = Objects.requireNonNull(System.getenv("HIGHWATER_ENDPOINTS"));
     try {

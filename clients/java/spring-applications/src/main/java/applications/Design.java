@@ -18,7 +18,10 @@ record Design(
     boolean refreshes,
     boolean secondPool,
     OtherSource.Kind other) {
-  /** Druid's pool has a final method and lends connections of its own class. c3p0's is final. */
+  /**
+   * The connection pool library. Druid and c3p0 are hard to proxy: Druid's pool has a final method
+   * and returns its own connection class, and c3p0's pool class is final.
+   */
   enum Library {
     HIKARI,
     DRUID,
@@ -32,14 +35,20 @@ record Design(
     MIGRATION
   }
 
-  /** The JDBC manager with which Spring Batch records its progress, beside the JPA manager. */
+  /**
+   * Whether Spring Batch records its progress through a JDBC transaction manager in addition to the
+   * JPA manager, and whether that manager is a bean.
+   */
   enum BatchMetadata {
     NONE,
     BEAN,
     NOT_A_BEAN
   }
 
-  /** All but the first two turn auto-commit off, and leave a transaction open. */
+  /**
+   * The connection pool's settings. SCHEMA, INIT_SQL and TEST_QUERY turn auto-commit off, so that
+   * the pool's own statements leave a transaction open.
+   */
   enum Pool {
     DEFAULT,
     REPEATABLE_READ,
@@ -99,7 +108,9 @@ record Design(
     Wrapper wrapper = pick(random, Wrapper.values());
     Manager manager = pick(random, Manager.DATA_SOURCE, Manager.JDBC, Manager.JPA, Manager.JPA);
     if (manager == Manager.JPA && wrapper == Wrapper.TRANSACTION_AWARE) {
-      wrapper = Wrapper.LAZY_WITH_REPLICA; // Hibernate's connection would be a proxy for itself
+      // Avoid JPA over a transaction-aware proxy, which would make Hibernate's connection a proxy
+      // for itself.
+      wrapper = Wrapper.LAZY_WITH_REPLICA;
     }
     boolean jpa = manager == Manager.JPA;
     Library library = pick(random, Library.HIKARI, Library.HIKARI, Library.DRUID, Library.C3P0);
@@ -123,10 +134,14 @@ record Design(
 
   boolean supports(Work.Access access) {
     if (access == Work.Access.JPA_EARLY_PERSISTENCE_CONTEXT && !hibernateReleasesConnections) {
-      return false; // a documented limit: it would write on a connection from before the lease
+      // A documented limit: the job would write on a connection that Hibernate has kept from before
+      // the lease.
+      return false;
     }
     if (library == Library.C3P0 && wrapper == Wrapper.NONE && access.writesOutsideSpring()) {
-      return false; // a limit that is logged at startup
+      // A limit that the starter logs at startup: c3p0's final class cannot be proxied, so writes
+      // outside Spring's transactions get no token.
+      return false;
     }
     if (access == Work.Access.SECOND_POOL) {
       return secondPool;

@@ -15,7 +15,10 @@ final class EarlyUsers {
 
   record Migration(LeaseTemplate leases) {}
 
-  /** Hibernate has Spring create it while the {@code EntityManagerFactory} starts. */
+  /**
+   * An entity listener, which Hibernate asks Spring to create while the {@code
+   * EntityManagerFactory} starts.
+   */
   static class Listener {
     Listener(ObjectProvider<Service> services) {
       services.ifAvailable(service -> {});
@@ -36,7 +39,8 @@ final class EarlyUsers {
       case MIGRATION -> {
         beans.registerBean(
             "migration", Migration.class, () -> new Migration(beans.getBean(LeaseTemplate.class)));
-        // Boot makes the factory, and so its manager, wait for Flyway in the same way.
+        // Make the entity manager factory and the transaction manager depend on the migration, as
+        // Spring Boot does for Flyway.
         beans.addBeanFactoryPostProcessor(factory ->
             Stream.of("entityManagerFactory", "transactionManager")
                 .filter(factory::containsBeanDefinition)

@@ -13,10 +13,14 @@ import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 
 /**
- * Provides the bean "other": a data source that is not fenced by a manager, and that few jobs use.
+ * Provides the bean "other": an additional data source that has no fenced transaction manager, and
+ * that few jobs use.
  */
 final class OtherSource implements AutoCloseable {
-  /** A foreign database has no guard. All others lead to the application's own. */
+  /**
+   * What the data source leads to. FOREIGN and FOREIGN_REPLICA lead to another database, which has
+   * no guard. The other kinds stand for the application's own database.
+   */
   enum Kind {
     FULL,
     DOWN,
@@ -49,7 +53,8 @@ final class OtherSource implements AutoCloseable {
           case LAGGING_REPLICA -> database.replicaUrl();
           default -> database.url();
         });
-    if (kind == Kind.READ_ONLY) { // the driver does not know of this
+    // Make the session read-only through SQL, so that the driver's isReadOnly does not show it.
+    if (kind == Kind.READ_ONLY) {
       pool.setConnectionInitSql(
           database.url().startsWith("jdbc:mariadb:")
               ? "SET SESSION TRANSACTION READ ONLY"
@@ -73,7 +78,8 @@ final class OtherSource implements AutoCloseable {
     beans.registerBean(OtherSource.class, () -> new OtherSource(kind, database));
     beans.registerBean(
         "other", DataSource.class, () -> beans.getBean(OtherSource.class).dataSource(kind));
-    if (kind == Kind.ON_DEMAND_ROUTER) { // the application leaves this one off its list
+    // Add a transaction manager that highwater.transactions.managers does not list.
+    if (kind == Kind.ON_DEMAND_ROUTER) {
       beans.registerBean(
           "otherManager",
           JdbcTransactionManager.class,

@@ -107,7 +107,7 @@ final class Pools {
         yield lazy;
       }
       case TRANSACTION_AWARE -> new TransactionAwareDataSourceProxy(pool);
-      case INTERFACE_PROXY -> { // as tracing libraries make
+      case INTERFACE_PROXY -> { // a JDK proxy, as tracing libraries create
         var proxy =
             new ProxyFactory(DataSource.class, (MethodInterceptor) MethodInvocation::proceed);
         proxy.setTarget(pool);

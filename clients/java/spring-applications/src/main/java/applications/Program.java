@@ -46,16 +46,21 @@ record Program(
 
   private static Trigger trigger(RandomGenerator random, Design design, Work.Access access) {
     Trigger trigger = Design.pick(random, Trigger.values());
-    // A batch step hangs inside a transaction, such as the REQUIRES_NEW of these triggers.
+    // A trigger that follows a transaction runs the job with REQUIRES_NEW. A Spring Batch step
+    // hangs inside a transaction, so it gets another trigger.
     boolean hangs = access == Work.Access.JPA_BATCH;
-    // This wrapper lends Spring's connection there, and committing that is refused.
+    // A job that commits its own connection cannot run inside a transaction behind a
+    // transaction-aware proxy. There the proxy lends Spring's connection, whose commit is refused.
     boolean commitsEarly =
         access == Work.Access.OWN_CONNECTION
             && design.wrapper() == Design.Wrapper.TRANSACTION_AWARE;
     return (hangs || commitsEarly) && trigger.followsATransaction() ? Trigger.ANNOTATION : trigger;
   }
 
-  /** Adds both kinds of earlier competitor, which cost little because they evict nobody. */
+  /**
+   * Returns this job and its variants with a competitor that writes before the lease: to the
+   * account, and to its children. Those variants run quickly, because they evict nobody.
+   */
   List<Program> contested() {
     return Stream.of(
             new Program(access, propagation, trigger, Competitor.BEFORE_THE_LEASE, false),
@@ -71,7 +76,10 @@ record Program(
         access, "REQUIRED", Trigger.ANNOTATION, Competitor.STALLED_PREDECESSOR, false);
   }
 
-  /** The starter may refuse such a job even when it has no competitor. */
+  /**
+   * Reports whether the job reads from a lagging replica. The starter may refuse such a job even
+   * when it has no competitor.
+   */
   boolean readsLaggingReplica(Design design) {
     return access == Work.Access.OTHER_SOURCE && design.other() == OtherSource.Kind.LAGGING_REPLICA;
   }
@@ -81,7 +89,8 @@ record Program(
   }
 
   /**
-   * Runs the job. After a commit, Spring requires {@code REQUIRES_NEW} for it: other work would
+   * Runs the job on a new account, and returns the account's state and the job's failure. A job
+   * that is triggered after a commit runs with {@code REQUIRES_NEW}, because it would otherwise
    * join the finished transaction.
    */
   Outcome run(ApplicationContext context, Design design, Database database, boolean guarded) {

@@ -18,8 +18,9 @@ final class Requests {
   private Requests() {}
 
   /**
-   * Runs as many at once as the pool has connections, and returns their accounts' totals. They
-   * query in turn, because HikariCP can open too few connections for threads that ask together.
+   * Runs as many concurrent web requests as the pool has connections, and returns their accounts'
+   * totals. The requests make their first queries one after another, because HikariCP can open too
+   * few connections for threads that ask at the same time.
    */
   static List<Integer> fillThePool(ApplicationContext context, Database database) {
     List<String> ids =

@@ -22,7 +22,10 @@ import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
-/** Adds to an account by reading it and writing it back, which loses an update in between. */
+/**
+ * The job under test, which adds to an account by reading it and writing it back. Without fencing,
+ * it would overwrite another holder's update between the two.
+ */
 final class Work implements AutoCloseable {
   /** The ways in which applications reach their database. */
   enum Access {
@@ -47,7 +50,10 @@ final class Work implements AutoCloseable {
       return name().startsWith("JPA_");
     }
 
-    /** Reports whether it can write without a manager's transaction or the JdbcTemplate bean. */
+    /**
+     * Reports whether this way of access can write without a transaction manager or the
+     * JdbcTemplate bean.
+     */
     boolean writesOutsideSpring() {
       return switch (this) {
         case OWN_CONNECTION,
@@ -60,12 +66,18 @@ final class Work implements AutoCloseable {
       };
     }
 
-    /** Reports whether it is tried after a stalled holder, whom only the seal can stop. */
+    /**
+     * Reports whether this way of access reads before it presents a token, so that only the seal
+     * stops a stalled earlier holder.
+     */
     boolean reliesOnTheSeal() {
       return this == READ_ONLY_THEN_WRITE || this == SECOND_POOL || this == OTHER_SOURCE;
     }
 
-    /** Reports whether it reads before it has the lease, and so must fail after a competitor. */
+    /**
+     * Reports whether this way of access reads before it has the lease, and so must fail if a
+     * competitor writes in between.
+     */
     boolean readsEarly() {
       return name().startsWith("JPA_EARLY_");
     }
@@ -195,7 +207,8 @@ final class Work implements AutoCloseable {
       var jdbc = new JdbcTemplate(new SingleConnectionDataSource(connection, true));
       var savepoint = connection.setSavepoint();
       add(jdbc);
-      connection.rollback(savepoint); // undoes the first write's claim too
+      // This also withdraws the token that was presented for the first write.
+      connection.rollback(savepoint);
       add(jdbc);
       connection.commit();
     } catch (SQLException e) {
@@ -238,7 +251,10 @@ final class Work implements AutoCloseable {
     }
   }
 
-  /** Spring Batch wraps its JDBC repository in the same advice. */
+  /**
+   * Wraps the repository's calls in JDBC transactions if the design has a metadata manager, as
+   * Spring Batch does for its JDBC job repository.
+   */
   private Object withMetadataTransactions(Object repository) {
     TransactionManager manager =
         switch (context.getBean(Design.class).batchMetadata()) {

@@ -24,7 +24,7 @@ public record ClientEvent(
   public enum Kind {
     /** Another attempt starts, because one has failed or is slow. */
     RETRY,
-    /** A call was settled by another endpoint than its first. */
+    /** A call got its final response from another endpoint than the first that it tried. */
     FAILOVER,
     /** A lease has only half of its TTL left. */
     LATE_RENEWAL,

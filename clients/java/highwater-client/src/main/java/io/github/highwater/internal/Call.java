@@ -25,7 +25,8 @@ final class Call<T> {
   // The time limit of a waiting acquire's attempt. It is longer than a node keeps the request open.
   private static final double MAX_WAIT_ATTEMPT_MS = 75_000;
   private static final int MAX_OPEN_WAITING = 4;
-  // How long a waiting acquire counts toward its Lane's limit, which spreads out a burst of waits.
+  // How long a waiting acquire counts toward the limit on concurrent calls. It stops counting
+  // although it still waits, so the limit only slows down a burst of new waits.
   private static final double WAIT_PLACE_MS = 200;
   private static final double REFRESH_GRACE_MS = 5000;
 
@@ -50,7 +51,8 @@ final class Call<T> {
   private boolean started;
   private boolean ended;
   private int firstEndpoint;
-  // The position in the resource's queue, or 0 before the first wait-again response.
+  // The position in the resource's queue, or 0 until a node has confirmed that the acquire is
+  // queued.
   private int position;
   private HighwaterException latest;
   private HighwaterException best; // the most informative error
@@ -150,9 +152,10 @@ final class Call<T> {
   }
 
   /**
-   * Returns the wait that an attempt asks the node for. Each attempt resets the waiter's deadline.
-   * If a refresh is certain to follow, the deadline is soon after that refresh. A frozen process
-   * stays connected, so it would otherwise be granted the lease and block the queue for a TTL.
+   * Returns the wait that an attempt asks the node for. Each attempt resets the waiter's deadline
+   * at the node. If the client is certain to resend the acquire, the wait is short, and ends soon
+   * after that resend is due. The node then drops the waiter of a frozen process, which keeps its
+   * connection open and would otherwise be granted the lease and block the queue for a TTL.
    */
   private long waitMs(Attempt attempt) {
     double leftMs = Math.max(request.waitMs() - Math.floor(attempt.sent() - began), 0);
@@ -198,7 +201,7 @@ final class Call<T> {
     }
   }
 
-  /** Returns the error of a call that no attempt has settled. */
+  /** Returns the error of a call that ended without a success or a final refusal. */
   private HighwaterException explain() {
     if (schedule == null) {
       return new UnavailableException(
@@ -234,7 +237,8 @@ final class Call<T> {
       cluster.waits--;
     }
     if (waits && result.error() == null) {
-      // Keep the other attempts open, because a node abandons a grant if its waiter disconnects.
+      // Leave the granted acquire's other attempts open. Closing them could lose the lease, because
+      // a node releases the grant of a waiter that disconnects.
       open.values().forEach(one -> one.limit().cancel());
     } else {
       disconnect();

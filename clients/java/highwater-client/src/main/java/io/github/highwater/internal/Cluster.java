@@ -10,9 +10,9 @@ import java.util.function.Consumer;
 
 /** Sends requests to real nodes, and has the state that their calls share. */
 public final class Cluster implements Sender {
-  private static final int PLACES = 32; // the most calls in progress per Lane
-  // The most calls per Lane while the cluster is slow. A slow disk commits many writes in the same
-  // time as a few.
+  private static final int PLACES = 32; // the most concurrent calls of one kind
+  // The limit on concurrent calls of one kind while the cluster is slow. It is higher, because a
+  // slow disk commits many writes in the same time as a few.
   private static final int PLACES_WHILE_SLOW = 128;
 
   final Context context;
@@ -20,8 +20,8 @@ public final class Cluster implements Sender {
   final Health health;
   final Pacer pacer;
   int waits;
-  // The number of open attempts, except those of waits, which have their own share of the file
-  // descriptors.
+  // The number of open attempts, except those of waiting acquires, whose file descriptors are
+  // limited separately.
   int openAttempts;
 
   private final Routes routes;
@@ -40,8 +40,9 @@ public final class Cluster implements Sender {
 
   @Override
   public <T> Runnable send(Request<T> request, double timeoutMs, Consumer<Result<T>> done) {
-    // Renewals and releases need no limit, because batching keeps them few. A withdrawal repeats an
-    // acquire and cannot be batched, so it has a limited lane of its own.
+    // Choose the Lane that limits how many calls of this kind are in progress. Renewals and
+    // releases need no limit, because batching keeps them few. Withdrawing an acquire means
+    // repeating it, which cannot be batched, so withdrawals have a limit of their own.
     Lane lane =
         switch (request.kind()) {
           case RENEWAL -> unpaced;

@@ -74,15 +74,16 @@ final class Hold {
   /** Acquires the lease once, and returns it, or null if the call should queue again. */
   private HeldLease tryOnce(boolean waits) {
     try {
-      // A job that replaces a reservation bypasses the WaitRoom, which other waits for the reserved
-      // resource may fill.
+      // An acquire that replaces a reservation bypasses the client's limit on waiting acquires,
+      // because acquires that wait for that very reservation may have filled the limit.
       return waits && !replaces ? waitInTurn() : acquire(waits ? leftMs() : 0);
     } catch (HighwaterException e) {
       if (waits && replaces && e instanceof LeaseHeldException) {
         return null;
       }
-      // Once a node has dropped the waiter, also queue again after TooBusyException: the overload
-      // that caused the drop can also refuse the waiter's return.
+      // Queue again if a node has dropped the waiter because it was not resent in time. After a
+      // drop, also retry TooBusyException: an overload that refused the resends can refuse the new
+      // acquire too.
       dropped = cutShortBy(e) || (dropped && e instanceof TooBusyException && leftMs() > SLACK_MS);
       if (!dropped && !(e instanceof LeaseLostException)) {
         if (e instanceof LeaseHeldException && isKeptOutByReservation(e)) {
@@ -101,8 +102,9 @@ final class Hold {
   }
 
   /**
-   * Acquires the lease. It joins the cluster's queue once the {@link WaitRoom} admits it, or tries
-   * once without a wait if the time limit passes first.
+   * Acquires the lease with a wait. The acquire joins the cluster's queue once the client's limit
+   * on waiting acquires, the {@link WaitRoom}, admits it. If the time limit passes first, it is
+   * sent once without a wait.
    */
   private HeldLease waitInTurn() {
     WaitRoom room = client.room;
@@ -153,8 +155,9 @@ final class Hold {
     } catch (HighwaterException e) {
       Result<Grant> result = Result.flatten(pending.join());
       boolean inDoubt = result.error() instanceof OutcomeUnknownException;
-      // A withdrawal repeats the acquire, and so can itself be granted and start a minimum hold,
-      // which no release would end. With a minimum hold, withdraw only to leave a queue.
+      // Withdrawing an acquire means repeating it and releasing any grant. The repeat could itself
+      // be granted and start a minimum hold, which a release does not end. So an acquire with a
+      // minimum hold is withdrawn only if it may be queued.
       boolean harmless = options.minHold().isZero();
       boolean queued = forMs > 0 && !replaces;
       boolean abandoned = inDoubt && callers.cancelled();
@@ -230,8 +233,9 @@ final class Hold {
       lease.handOver();
       return true;
     } catch (RuntimeException e) {
-      // Acquire again if the lease has ended, but not just because of a stale token: a guard whose
-      // mark is above the cluster's tokens rejects a live lease, and would reject the next too.
+      // Acquire again if the lease has ended, but not if the guard rejected the token as stale. A
+      // guard whose mark is above the cluster's tokens rejects even a live lease, and would reject
+      // the next lease too.
       boolean ended = !lease.isHeld() && !(e instanceof StaleTokenException);
       boolean atLimit = lease.isAtLimit();
       boolean wasLive = lease.discard();

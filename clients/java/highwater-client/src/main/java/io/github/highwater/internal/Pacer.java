@@ -5,10 +5,10 @@ import java.util.Set;
 import java.util.concurrent.Executor;
 
 /**
- * Lets only a few attempts of waiting acquires start in each turn of the I/O loop, so that a turn
- * is short even if CPU time is scarce. Many at once would delay renewals, and would delay each
- * other until all were hedged. Attempts that continue a wait go before new waits, so that a waiter
- * keeps its position in the cluster's queue.
+ * Lets only a few attempts of waiting acquires start in each iteration of the I/O loop, which keeps
+ * the iterations short even if CPU time is scarce. Many attempts at once would delay renewals. They
+ * would also delay each other until all were resent to another endpoint. An acquire that is being
+ * resent goes before new acquires, so that it keeps its position in the cluster's queue.
  */
 final class Pacer {
   private static final int PER_TURN = 4;
@@ -16,7 +16,7 @@ final class Pacer {
   private final Executor loop;
   private final Set<Runnable> continuing = new LinkedHashSet<>();
   private final Set<Runnable> fresh = new LinkedHashSet<>();
-  private int started; // the attempts that have started in this turn
+  private int started; // the attempts that have started in this iteration of the I/O loop
 
   Pacer(Executor loop) {
     this.loop = loop;

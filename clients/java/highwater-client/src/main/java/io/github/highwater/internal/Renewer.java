@@ -50,7 +50,9 @@ final class Renewer {
     ticking.set(false);
     keepTicking();
     leases.removeIf(lease -> !lease.isHeld());
-    // While responses are slow, leases fall due at scattered times. A delay keeps batches large.
+    // While earlier renewals are in progress, wait briefly before sending more. Slow responses
+    // spread the leases' due times out, so without the delay, batches would become small and
+    // numerous.
     double idleMs = renewing.isEmpty() ? Schedule.NEVER : Loop.now() - lastSent;
     List<HeldLease> ready = new ArrayList<>();
     boolean due = false;
@@ -72,8 +74,8 @@ final class Renewer {
 
   private void renew(List<HeldLease> batch) {
     List<Grant> grants = batch.stream().map(HeldLease::grant).toList();
-    // Retry the renewal for as long as it can still save a lease, but no longer than the shortest
-    // TTL allows.
+    // Retry until the last lease of the batch would be lost. Cap that by the batch's shortest TTL,
+    // so that a slow batch does not keep a short lease from its next renewal.
     long shortestTtl = grants.stream().mapToLong(Grant::ttlMs).min().orElseThrow();
     double paceMs = Math.min((Grant.DUE - Grant.MARGIN) * shortestTtl, Call.MAX_ATTEMPT_MS);
     double usableMs = grants.stream().mapToDouble(Grant::usableMs).reduce(TICK_MS, Math::max);

@@ -17,10 +17,14 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
 
-/** The result of an attempt, and what it proves. A success counts as DECIDED. */
+/**
+ * The result of an attempt, and what it means for retries. A success has the outcome DECIDED, like
+ * a final refusal, because both end the call.
+ */
 record Reply<T>(Result<T> result, Verdict verdict) {
-  // The error codes that settle a call, because the node has taken every earlier attempt into
-  // account. A node can send other refusals before it has looked up the idempotency key.
+  // The error codes that are final, because a node sends them only after consulting the cluster's
+  // state, which includes the effects of earlier attempts. Other refusals can be sent before the
+  // idempotency key is looked up, and say nothing about earlier attempts.
   private static final Set<String> DECIDED =
       Set.of(
           "lease-held",

@@ -17,14 +17,14 @@ import java.util.function.Supplier;
  */
 final class Routes {
   /**
-   * One address of an endpoint. Waits have their own pool, so that they cannot take the connection
-   * that a renewal needs.
+   * One address of an endpoint. Waiting acquires have their own connection pool, so that they
+   * cannot take the connection that a renewal needs.
    */
   record Route(Endpoint endpoint, Pool waits, Pool others) {}
 
   /**
-   * The routes of an endpoint, indexed by the {@link Host}'s slot of their address. Slots that no
-   * longer have an address keep their routes.
+   * An endpoint and its routes, in the order of the {@link Host}'s IP addresses. If the name loses
+   * an address, the surplus route stays in the list.
    */
   private record Slots(Endpoint endpoint, Host host, List<Route> routes) {}
 

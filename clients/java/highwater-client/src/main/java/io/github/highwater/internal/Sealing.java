@@ -13,8 +13,8 @@ import java.util.concurrent.atomic.AtomicReference;
 
 /** Runs a Sealer within its time limits. */
 final class Sealing {
-  // The shortest time limit of a seal. A guard takes 2 s to evict, and 3 s to report that it is
-  // busy.
+  // The shortest time limit of a seal. It must outlast a guard's own delays: 2 s before it evicts a
+  // stalled holder, and 3 s before it reports that it is busy.
   private static final double MIN_TRY_MS = 5000;
   // The longest time limit of a seal, so that a long wait does not keep the lease for a database
   // that does not respond.

@@ -20,8 +20,8 @@ final class WaitRoom {
   enum Turn {
     WAIT_HERE,
     /**
-     * Try the acquire without queueing. Waits for other resources fill the client's limit, but this
-     * wait's resource may be free.
+     * Try the acquire without a wait, at intervals. Acquires for other resources fill the client's
+     * limit on waiting acquires, so this acquire cannot queue, but its resource may be free.
      */
     POLL,
     WAIT_AT_CLUSTER
@@ -57,8 +57,8 @@ final class WaitRoom {
 
   private final int places;
   private final Map<String, Line> lines = new HashMap<>();
-  // The lines whose first wait is admitted as soon as the client is below its limit on waits, in
-  // that order.
+  // The per-resource queues whose oldest acquire may join the cluster's queue as soon as the limit
+  // on waiting acquires allows, in round-robin order.
   private final Set<Line> next = new LinkedHashSet<>();
   private int admitted;
 
@@ -125,8 +125,9 @@ final class WaitRoom {
   }
 
   private void updateNext(Line line) {
-    // A quarter of the limit on waits is kept for resources that have no wait at the cluster yet,
-    // so that the waits for a few resources cannot fill it.
+    // A quarter of the limit on waiting acquires is reserved for resources that have no acquire
+    // queued at the cluster yet. Otherwise a few contended resources would use it all, and the
+    // acquires for all others would have to poll.
     boolean mayGrow = line.admitted < MAX_PER_NAME && admitted < 0.75 * places;
     if (!line.waiting.isEmpty() && (mayGrow || line.admitted == 0)) {
       next.add(line);

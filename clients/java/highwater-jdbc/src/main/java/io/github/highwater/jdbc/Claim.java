@@ -33,12 +33,13 @@ public final class Claim {
 
   private final Dialect dialect;
   private final List<Lease> leases;
-  // Whether the work ended the transaction and continued without a claim, so that it cannot
-  // succeed.
+  // Whether the work ended the transaction itself and continued without the tokens. The call then
+  // reports an unknown outcome, even if the commit succeeds.
   private boolean endedEarly;
   // Whether part of the work may be committed, so that a failure does not imply a rollback.
   private boolean split;
-  // Whether beforeCommit has checked the transaction. MySQL cannot be asked a second time.
+  // Whether beforeCommit has checked that the transaction is still open. On MySQL the check
+  // releases a savepoint, and so works only once.
   private boolean checked;
   private Exception renewalError;
 
@@ -67,10 +68,11 @@ public final class Claim {
   }
 
   /**
-   * Presents tokens for the next statement of the connection's transaction. Unlike a claim, this
-   * keeps no state, so it suits code that does not see the whole transaction. Call it before every
-   * write, because a rollback to a savepoint or a failed statement can withdraw the tokens. The
-   * leases must have been sealed before the transaction began. Throws like {@link #present}.
+   * Presents tokens for the next statement of the connection's transaction. Unlike {@link
+   * #present}, this keeps no state, so it suits code that does not see the whole transaction. Call
+   * it before every write, because a rollback to a savepoint or a failed statement can withdraw the
+   * tokens. The leases must have been sealed before the transaction began. Throws like {@link
+   * #present}.
    */
   public static void presentForStatement(
       Connection connection, Collection<? extends Lease> leases) {
@@ -82,8 +84,8 @@ public final class Claim {
   }
 
   /**
-   * Fails if a guarded table of a lease has lost its triggers, as {@link #beforeCommit} does for a
-   * claim. After {@link #presentForStatement}, call this when only the commit remains.
+   * Fails if a guarded table of a lease has lost its triggers, as {@link #beforeCommit} does. After
+   * {@link #presentForStatement}, call this when only the commit remains.
    *
    * @throws UncheckedSqlException with SQLSTATE TF005 if triggers are lost; the caller must then
    *     roll back
@@ -125,9 +127,9 @@ public final class Claim {
   }
 
   /**
-   * Restores the claim on MariaDB, where a failed statement ends it. Call this only after a
-   * successful rollback to a savepoint, which proves that the transaction is still open, or before
-   * the transaction's first write.
+   * Presents the tokens again on MariaDB, whose guard forgets them after a failed statement. Call
+   * this only after a successful rollback to a savepoint, which proves that the transaction is
+   * still open, or before the transaction's first write.
    */
   public void afterSavepointRollback() {
     if (dialect.losesClaims()) {
@@ -136,8 +138,9 @@ public final class Claim {
   }
 
   /**
-   * Records that part of the work may be committed, which a session that has ended cannot reveal.
-   * Each later failure of the claim is an {@link OutcomeUnknownException}.
+   * Records that part of the work may be committed, because the server cannot be asked once the
+   * session has ended. Each later failure that this object reports is an {@link
+   * OutcomeUnknownException}.
    */
   public void markPartlyCommitted() {
     split = true;
@@ -145,9 +148,9 @@ public final class Claim {
 
   /**
    * Presents the tokens again if an inner transaction on the same connection, or MySQL's DDL, has
-   * ended the claim. The leases must have been sealed. Part of the work may then be committed, so
-   * each later failure of the claim is an {@link OutcomeUnknownException}. This method never
-   * throws: {@link #beforeCommit} reports its failure.
+   * ended the transaction that presented them. The leases must have been sealed. Part of the work
+   * may then be committed, so each later failure that this object reports is an {@link
+   * OutcomeUnknownException}. This method never throws: {@link #beforeCommit} reports its failure.
    */
   public void afterInnerTransaction() {
     try {
@@ -158,15 +161,16 @@ public final class Claim {
       dialect.rememberTransaction();
     } catch (SQLException | HighwaterException e) {
       if (split && renewalError == null) {
-        // Keep the error for beforeCommit. Unless the transaction was split, the error means that
-        // the session has failed, which beforeCommit finds by itself.
+        // Part of the work may be committed, so keep the error for beforeCommit to report as an
+        // unknown outcome. Otherwise the error means that the session has failed, which
+        // beforeCommit finds by itself.
         renewalError = e;
       }
     }
   }
 
   /**
-   * Checks that the transaction can commit. The claim stays valid, so an ORM can still flush.
+   * Checks that the transaction can commit. The tokens stay valid, so an ORM can still flush.
    *
    * @throws EvictedException if the session has ended
    * @throws LeaseLostException if a lease has ended
@@ -214,24 +218,30 @@ public final class Claim {
   }
 
   /**
-   * Presents the tokens again after the work has ended its transaction. The guard's locks ended
-   * with the first transaction, so a successor may have written since.
+   * Checks the tokens again in the transaction that is open after the work has ended the fenced
+   * one. The guard's locks ended with the fenced transaction, so a newer holder may have taken over
+   * since, and the rest of the work must then not commit.
    */
   private void fenceRemainder() {
     try {
       enter();
-      // End the claim but keep its locks, so that the guard rejects an ORM's final flush. The
-      // transaction may have ended through a deadlock that the work ignored.
+      // Withdraw the tokens again but keep the guard's locks, so that the guard rejects an ORM's
+      // final flush. The fenced transaction may have been rolled back by a deadlock that the work
+      // ignored, and the flush would then save only a part of the work.
       dialect.leave();
       leases.forEach(Lease::check);
     } catch (SQLException | HighwaterException e) {
-      throw notAtomic(e); // any other exception would imply that nothing was written
+      // Report an unknown outcome, because any other exception would imply that nothing was
+      // written.
+      throw notAtomic(e);
     }
   }
 
   /**
-   * Throws if the work was not committed as one transaction. Refusing the commit beforehand would
-   * do harm: it would keep MySQL's TRUNCATE, for example, and drop the inserts that follow.
+   * Throws after a successful commit if the work had itself ended the fenced transaction, and so
+   * was not atomic. This is reported only after the commit, because refusing the commit would do
+   * more harm. On MySQL, for example, a TRUNCATE would stay committed while the inserts after it
+   * were rolled back.
    *
    * @throws OutcomeUnknownException if the work had itself ended the transaction
    */
@@ -242,10 +252,12 @@ public final class Claim {
   }
 
   /**
-   * Checks that the caller will not mistake the loss of a lease for a complete rollback. While the
-   * leases are held, the work's own error stands, as it would without a claim.
+   * Throws after a rollback if the caller's error would wrongly suggest that nothing was saved.
+   * That is the case if part of the work may be committed, and the tokens or a lease were lost.
+   * Otherwise the work's own error stands, as it would without fencing.
    *
-   * @throws OutcomeUnknownException if the claim was lost, and part of the work may be committed
+   * @throws OutcomeUnknownException if the tokens or a lease were lost, and part of the work may be
+   *     committed
    */
   public void afterRollback() {
     if (endedEarly || renewalError != null) {

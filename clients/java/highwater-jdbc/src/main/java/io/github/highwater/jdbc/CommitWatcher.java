@@ -16,8 +16,9 @@ import java.util.WeakHashMap;
 import java.util.stream.Stream;
 
 /**
- * Tells a claim when the work commits or closes its connection. The server cannot be asked about a
- * commit once the session has ended, or while one of the work's statements is streaming its result.
+ * A proxy of the work's connection that records in the {@link Claim} when the work commits or
+ * closes it. Asking the server afterwards is not always possible: the session may have ended, or
+ * one of the work's statements may still be streaming its result.
  */
 final class CommitWatcher implements InvocationHandler {
   private final Connection target;
@@ -78,8 +79,8 @@ final class CommitWatcher implements InvocationHandler {
       case "equals" -> {
         return proxy == args[0];
       }
-      // A close counts as a possible commit, because the server can then no longer be asked whether
-      // the work has sent COMMIT as SQL.
+      // Treat a close like a commit. The work may have sent COMMIT as SQL, and once the connection
+      // is closed, the server cannot be asked whether it has.
       case "commit", "close", "abort" -> claim.markPartlyCommitted();
       case "setAutoCommit" -> {
         if ((Boolean) args[0]) {

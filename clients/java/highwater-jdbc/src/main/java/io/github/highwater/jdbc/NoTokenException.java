@@ -2,7 +2,10 @@ package io.github.highwater.jdbc;
 
 import io.github.highwater.HighwaterException;
 
-/** The guard rejected a write, because its transaction had no claim on the row's resource. */
+/**
+ * The guard rejected a write, because its transaction had presented no token for the row's
+ * resource.
+ */
 public final class NoTokenException extends HighwaterException {
   private static final long serialVersionUID = 1;
 

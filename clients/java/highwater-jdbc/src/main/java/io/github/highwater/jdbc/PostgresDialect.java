@@ -88,8 +88,10 @@ final class PostgresDialect implements Dialect {
   }
 
   /**
-   * Asks for the transaction's status after a rollback, if the error has aborted it. A savepoint
-   * would identify an aborted transaction too, but forbids pg_export_snapshot().
+   * Compares the transactions' IDs or, if the error has aborted the open transaction, rolls back
+   * and asks whether the remembered transaction was committed. A savepoint could identify an
+   * aborted transaction without a rollback, but would keep the work from calling
+   * pg_export_snapshot().
    */
   @Override
   public boolean endedBefore(RuntimeException error) throws SQLException {
@@ -112,6 +114,6 @@ final class PostgresDialect implements Dialect {
 
   @Override
   public void leave() {
-    // Nothing to clear: on PostgreSQL, claims end with their transaction.
+    // Nothing to clear: on PostgreSQL, presented tokens end with their transaction.
   }
 }

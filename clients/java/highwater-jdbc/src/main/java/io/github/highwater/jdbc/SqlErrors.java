@@ -103,9 +103,10 @@ final class SqlErrors {
   }
 
   /**
-   * Reports PostgreSQL's severity PANIC, after which the commit's record may have reached the log,
-   * whatever the SQLSTATE. The driver's message begins with the severity, but in the server's
-   * language. In any language, the driver chains the loss of the connection that follows.
+   * Reports whether the error is a PostgreSQL PANIC, after which a commit may be durable whatever
+   * the SQLSTATE. The driver's message begins with the severity, but the server may have translated
+   * it. So this also accepts an error that has a lost connection chained to it, as a PANIC always
+   * does.
    */
   private static boolean isPanic(SQLException error) {
     SQLException next = error.getNextException();

@@ -18,8 +18,8 @@ import org.springframework.context.annotation.Lazy;
 public final class HighwaterShedLockAutoConfiguration {
   HighwaterShedLockAutoConfiguration() {}
 
-  // The provider is not closed, because a scheduler that is destroyed later can still be running
-  // its jobs.
+  // The empty destroyMethod keeps Spring from closing the provider at shutdown. Spring may destroy
+  // a scheduler after this bean, and its running jobs still need the provider.
   @Bean(destroyMethod = "")
   @Lazy(false)
   HighwaterLockProvider highwaterLockProvider(

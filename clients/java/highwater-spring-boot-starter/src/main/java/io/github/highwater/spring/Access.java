@@ -10,10 +10,10 @@ import java.sql.Statement;
 /** What a connection can do with guarded data. */
 enum Access {
   NONE, // the database has no guard
-  READER, // the connection cannot seal, but may read a guarded primary
-  READ_ONLY, // like READER, because the server or session is read-only, which can change
-  // A primary that may have a guard. MariaDB and MySQL hide from some users whether there is a
-  // guard.
+  READER, // the connection may not call the guard, but may read a guarded primary
+  READ_ONLY, // the connection cannot seal while its server or session is read-only
+  // A primary on which the user may not call the guard, and MariaDB or MySQL hides from that user
+  // whether there is a guard.
   UNKNOWN_PRIMARY,
   UNKNOWN_REPLICA, // a replica for which MariaDB or MySQL hides whether it has a guard
   REPLICA, // a replica of a guarded database
@@ -55,7 +55,10 @@ enum Access {
     }
   }
 
-  /** Reports whether the connection may read a guarded primary that it cannot seal. */
+  /**
+   * Reports whether the connection may read a guarded primary but cannot seal it, so that another
+   * data source must do the seal.
+   */
   boolean needsAnotherSealer() {
     return this == READER || this == READ_ONLY || this == UNKNOWN_PRIMARY;
   }
@@ -77,7 +80,9 @@ enum Access {
       readOnly = rows.next() && rows.getBoolean(1);
     }
     if (!connection.getAutoCommit()) {
-      connection.commit(); // drops the query's snapshot; a rollback would undo the pool's settings
+      // End the query's transaction, so that the work does not inherit its snapshot. A rollback
+      // would also undo the pool's SET statements.
+      connection.commit();
     }
     return readOnly;
   }

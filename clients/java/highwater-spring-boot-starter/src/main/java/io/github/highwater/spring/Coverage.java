@@ -21,9 +21,10 @@ import org.springframework.transaction.TransactionManager;
 import org.springframework.util.ClassUtils;
 
 /**
- * The transaction managers and data sources through which work under a lease can reach a database.
- * They are found once all beans exist, or for a lease that is taken earlier. A manager that cannot
- * be created or fenced is an error, and is never left out.
+ * A registry of the transaction managers and data sources through which work under a lease can
+ * reach a database. It is filled once all beans exist, or earlier if a lease is taken during
+ * startup. A manager that cannot be created or fenced causes an error, and is never silently left
+ * out.
  */
 final class Coverage {
   static final boolean JPA_PRESENT =
@@ -147,8 +148,9 @@ final class Coverage {
     if (managersAreFenced) {
       cover(name);
     } else if (isSelected(name) && !jpaStartsInBackground) {
-      // Start tracking entities now, because other beans can load them while they start, and save
-      // them under a lease later.
+      // Start recording which entities are loaded, for the check against outdated entities. It must
+      // begin now, because other beans can load an entity during startup and save it under a lease
+      // later.
       database.filter(found -> found.obstacle(settings).isEmpty()).ifPresent(this::checkEntities);
     }
   }

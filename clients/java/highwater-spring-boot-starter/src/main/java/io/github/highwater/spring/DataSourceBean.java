@@ -15,11 +15,13 @@ import org.springframework.core.InfrastructureProxy;
 import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 
 /**
- * One of the application's data sources, and whether it is fenced. Its transaction manager decides
- * whether it is. A data source that has no manager is left alone until work under a lease borrows a
- * connection, and is fenced if that connection can seal. A data source that has no proxy with a
- * {@link DataSourceHook} is sealed before the work starts, because nothing sees the work borrow its
- * connections.
+ * One of the application's data sources, and whether it is fenced, which means that it is sealed
+ * and its writes present tokens.
+ *
+ * <p>A data source with a transaction manager is fenced if that manager is. Any other is left alone
+ * until work under a lease borrows a connection, and is fenced if that connection can seal. A data
+ * source that could not be wrapped in a proxy is sealed before the work starts, because nothing
+ * sees the work borrow its connections.
  *
  * <p>Only the fenced state is final. A database can become writable or get a guard, so each lease
  * examines an unfenced data source again. While its server or session is read-only, each borrow
@@ -40,19 +42,22 @@ final class DataSourceBean {
   private final WeakIdentityMap<Boolean> lentUnfenced = new WeakIdentityMap<>();
   private final Probe probe = new Probe(this::borrowAndExamine);
   private volatile boolean managed;
-  // What the connections can do. It is null until that is known, and always for a routing data
-  // source without a manager.
+  // Whether this data source's connections can seal, and if not, why. It is null until that is
+  // known. It stays null for a routing data source without a manager, whose connections can lead to
+  // different databases.
   private volatile Access access;
-  // What a connection was last found able to do, whatever a transaction manager has decided.
-  // examine() sets it only for a database that may be a guarded primary.
+  // What the database last showed a connection to be able to do. Unlike access, it does not depend
+  // on whether a transaction manager is fenced. examine() sets it only for a database that may be a
+  // guarded primary.
   private volatile Access lastSeen;
-  private volatile Boolean hasManager; // whether a fenced manager has the same database
+  // Whether a fenced transaction manager uses the same database, and so seals it. Null until known.
+  private volatile Boolean hasManager;
   private volatile boolean warned;
   private volatile DataSource substitute;
 
   /**
-   * Creates the bean. It is replaceable if the application can still be given a proxy in place of
-   * the target.
+   * Creates the entry for the data source {@code target}. {@code replaceable} says that the
+   * application has not received the data source yet, and so can be given a proxy instead.
    */
   DataSourceBean(String name, DataSource target, boolean replaceable, Coverage coverage) {
     this.name = name;
@@ -97,8 +102,8 @@ final class DataSourceBean {
   }
 
   /**
-   * Records that a manager uses this data source. If several managers do, a fenced manager
-   * prevails.
+   * Records that a transaction manager uses this data source. The data source is fenced if any of
+   * its managers is.
    */
   synchronized void managedBy(boolean fencedManager) {
     access = fencedManager || (managed && isFenced()) ? Access.WRITER : Access.READER;
@@ -149,8 +154,8 @@ final class DataSourceBean {
   }
 
   /**
-   * Seals the leases that are still unsealed for a connection that the work has just borrowed.
-   * Returns whether the connection's writes must present tokens.
+   * Makes sure that the database is sealed with the leases, before the work uses a connection that
+   * it has just borrowed. Returns whether the connection's writes must present tokens.
    */
   boolean seal(Connection connection, List<Lease> leases, Duration limit) throws SQLException {
     // Nothing is remembered about a routing data source, whose next connection may lead elsewhere.
@@ -186,9 +191,9 @@ final class DataSourceBean {
   }
 
   /**
-   * Returns the leases whose work may have read a connection's database before this bean's seal.
-   * Only a different database product rules out such a read, because two servers of one product can
-   * share their data.
+   * Returns the leases whose work may have read the connection's database while this data source
+   * could not be sealed. They are kept by database product, not by server, because two servers of
+   * one product can share their data through replication.
    */
   private WeakIdentityMap<Boolean> missedSeal(Connection connection) throws SQLException {
     return DatabaseIdentity.isPostgres(connection) ? missedPostgresSeal : missedMysqlSeal;
@@ -250,8 +255,9 @@ final class DataSourceBean {
   }
 
   /**
-   * Seals through the other data sources, for a connection that cannot seal. Any data source that
-   * can seal may lead to the connection's database.
+   * Seals through the application's other data sources, because the work's connection, {@code
+   * reader}, cannot seal. Each data source that can seal is used, because any of them may lead to
+   * the reader's database.
    */
   private void sealThroughOthers(Connection reader, List<Lease> leases, Duration limit)
       throws SQLException {
@@ -269,20 +275,22 @@ final class DataSourceBean {
           other.sealOn(connection, missing, limit);
         }
       } else {
-        // Only note the missed seal. The other data source may well have no guard, so the work must
-        // fail only if it later uses a guard there.
+        // The other data source cannot seal now. Do not fail yet, because it may have no guard at
+        // all. Record the missed seal, so that the work fails if it later uses a guard there.
         other.markSealMissed(reader, missing);
       }
     }
   }
 
   /**
-   * Reports whether this data source can seal, probing it if necessary. It waits only briefly if
-   * the work's connection, the reader, cannot even see a guard, because there usually is none then.
+   * Reports whether this data source can seal, and borrows a connection to find out if necessary.
+   * {@code reader} describes the connection that the work is reading from. If even that connection
+   * cannot tell whether there is a guard, there usually is none, so this waits only briefly.
    */
   private boolean provesToBeWriter(Access reader) {
     if (access != null && access != Access.READ_ONLY && access != Access.REPLICA) {
-      // Trust the earlier result. It is checked again only when the work uses this data source.
+      // Use the earlier result instead of connecting. It is checked again only when the work itself
+      // borrows from this data source.
       return isFenced();
     }
     return probe.findsWriter(
@@ -291,13 +299,17 @@ final class DataSourceBean {
             : Guards.of(target).connectionWait());
   }
 
-  /** Reports whether a connection may lead to a guarded primary that no manager seals. */
+  /**
+   * Reports whether the connection may lead to a guarded primary that no fenced transaction manager
+   * uses, and that is therefore not sealed when the lease is acquired.
+   */
   private boolean lacksManager(Connection connection) throws SQLException {
     if (hasManager != null && !DataSources.routes(target)) {
       return !hasManager && mayBeGuardedPrimary(lastSeen);
     }
     boolean shared = DatabaseIdentity.of(connection).filter(coverage::hasManager).isPresent();
-    Access found = Access.of(connection); // also ends the transaction of the previous query
+    // Access.of also ends the transaction that the identity query may have begun.
+    Access found = Access.of(connection);
     lastSeen = found;
     hasManager = shared;
     return !shared && mayBeGuardedPrimary(found);

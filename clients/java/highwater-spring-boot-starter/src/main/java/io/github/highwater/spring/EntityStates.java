@@ -25,8 +25,9 @@ import org.hibernate.type.Type;
 import org.springframework.util.CollectionUtils;
 
 /**
- * Compares two copies of an entity in everything that saving the entity would overwrite, and whose
- * change its version column would not reveal. What cannot be compared counts as different.
+ * Compares an entity as it was loaded with its current row, to find out whether saving it would
+ * overwrite a newer write. It compares only the state whose change the entity's version column
+ * would not reveal. What cannot be compared counts as different.
  */
 final class EntityStates {
   private final SessionFactoryImplementor factory;
@@ -114,8 +115,10 @@ final class EntityStates {
     if (old instanceof PersistentCollection<?> collection) {
       return count(rows(type, collection.getStoredSnapshot())).equals(count(rows(type, stored)));
     }
-    // The application has replaced the collection, so its loaded content is unknown. An inverse
-    // collection must still have every stored child, and any other relies on the entity's version.
+    // The application has replaced the collection object, so Hibernate's snapshot of its loaded
+    // content is gone. The inverse side of an association passes if it still has every child that
+    // is in the database. Any other collection passes only if the entity has a version column,
+    // which then detects a change.
     return persister.isInverse() ? rows(type, old).containsAll(rows(type, stored)) : versioned;
   }
 

@@ -28,21 +28,26 @@ import org.springframework.util.ReflectionUtils;
  *
  * <p>Tokens are presented before each write, and an auto-commit write gets a transaction of its own
  * for them. Reads need no token, because the connection was borrowed after the seal. A transaction
- * that calls the guard itself, as a manager's does, needs no further token. A manager's claim is
- * told of the work's own commits, and is renewed after DDL that commits.
+ * that calls the guard itself, as a manager's does, needs no further token. In a manager's
+ * transaction, this class reports the work's own commits to the {@link Claim}, and presents the
+ * tokens again after DDL that commits.
  */
 final class FencedConnection implements InvocationHandler, MethodInterceptor {
   private static final int TABLE_NOT_LOCKED = 1100; // an error number of MariaDB and MySQL
 
   private final Connection target;
   private final List<Lease> borrowedUnder;
-  // The claims of the managed transactions that are open on this connection, the innermost first.
+  // The tokens that Spring's transaction managers have presented on this connection: one Claim for
+  // each open transaction, the innermost first.
   private final Deque<Claim> claims = new ArrayDeque<>();
   // The leases that this class has presented in the open transaction.
   private List<Lease> presented = List.of();
-  private boolean claimsItself; // whether the open transaction calls the guard itself
-  // The claim whose tokens were presented again after DDL. It is kept until the next write, which
-  // can be JPA's final flush.
+  // Whether the open transaction has called the guard itself, and so needs no tokens from this
+  // class.
+  private boolean claimsItself;
+  // The Claim whose tokens were presented again after DDL had committed its transaction. It is kept
+  // until the next write, before which MariaDB may need the tokens once more. That write can be
+  // JPA's final flush.
   private Claim renewed;
   private boolean controlledBySql;
   private boolean readOnly;
@@ -65,8 +70,8 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
   }
 
   /**
-   * Tells a claim of the commits and DDL on a connection, until the returned action runs. Does
-   * nothing unless the connection wraps a {@code FencedConnection}.
+   * Reports the connection's commits and DDL to a transaction manager's {@link Claim}, until the
+   * returned action runs. Does nothing unless the connection wraps a {@code FencedConnection}.
    */
   static Runnable watch(Connection connection, Claim claim) {
     try {
@@ -195,8 +200,8 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
       return betweenTransactions(claims.peek(), execution);
     }
     if (renewed != null) {
-      // Present the tokens again on MariaDB, where any SET since the DDL has ended the claim, such
-      // as a SET of foreign_key_checks.
+      // This is the first write after DDL. On MariaDB, present the tokens again, because the guard
+      // forgets them after any SET, such as a SET of foreign_key_checks.
       renewed.afterSavepointRollback();
       renewed = null;
     }
@@ -215,15 +220,17 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
     if (autoCommit) {
       return inOwnTransaction(leases, kind, statement, execution);
     }
-    // Record the leases first, so that the earlier writes cannot commit if presenting fails.
+    // Record the leases before presenting them. If presenting fails, the check before the commit
+    // then still sees them, and can refuse to commit the transaction's earlier writes.
     presented = leases;
     present(leases, kind);
     return execution.run();
   }
 
   /**
-   * Runs DDL in a managed transaction, and then presents the tokens again. The DDL commits the
-   * transaction even if it then fails.
+   * Runs DDL inside a transaction manager's transaction on MariaDB or MySQL, where DDL commits the
+   * open transaction even if it then fails. Checks the leases before that commit, and presents the
+   * tokens again afterwards.
    */
   private Object betweenTransactions(Claim claim, Execution ddl) throws Throwable {
     claim.beforeCommit();
@@ -240,8 +247,8 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
       List<Lease> leases, SqlKind kind, Statement statement, Execution execution) throws Throwable {
     int fetchSize = statement.getFetchSize();
     target.setAutoCommit(false);
-    // After a failure, restoring auto-commit commits the part of a batch that had succeeded, which
-    // MySQL would also have kept in auto-commit mode.
+    // Turn auto-commit back on afterwards. If a batch has failed midway, that commits its
+    // successful statements, which MySQL would also have kept in auto-commit mode.
     AutoCloseable restore = () -> target.setAutoCommit(true);
     try (restore) {
       present(leases, kind);

@@ -61,9 +61,10 @@ final class FencingListener implements TransactionExecutionListener {
   }
 
   /**
-   * Rolls back a transaction that the application will never receive. When a listener throws,
-   * Spring resumes the suspended transaction but leaves the new transaction open. So this rolls
-   * back a copy of the status that has nothing to resume.
+   * Rolls back a new transaction whose tokens could not be presented. When a listener throws,
+   * Spring resumes the outer transaction that it had suspended, but leaves the new transaction
+   * open. This rolls back through a copy of the status without the suspended resources, so that the
+   * outer transaction is not resumed twice.
    */
   private void abandon(DefaultTransactionStatus status, Throwable reason) {
     try {

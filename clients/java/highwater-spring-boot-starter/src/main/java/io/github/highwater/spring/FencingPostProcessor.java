@@ -54,13 +54,15 @@ final class FencingPostProcessor implements BeanPostProcessor, PriorityOrdered {
   private DataSource hook(String name, DataSource dataSource) {
     if (dataSource instanceof TransactionAwareDataSourceProxy aware
         && aware.getTargetDataSource() != null) {
-      // Put the hook inside this wrapper. Transaction managers bypass the wrapper, and would miss a
-      // hook around it.
+      // Proxy the data source inside this wrapper instead of the wrapper itself. Spring's
+      // transaction managers unwrap a TransactionAwareDataSourceProxy, and would bypass a proxy
+      // around it.
       aware.setTargetDataSource(withHook(hook(name, aware.getTargetDataSource())));
       return aware;
     }
-    // A HikariCP pool needs its own hook even if it is filled from a hooked data source, because it
-    // lends its connections without passing that hook.
+    // A data source that wraps one of our proxies needs no proxy of its own, unless it is a
+    // HikariCP pool. A pool borrows each connection only once, so the inner proxy would not see the
+    // work borrow it.
     boolean isPool = dataSource.getClass().getName().equals("com.zaxxer.hikari.HikariDataSource");
     if (!isPool && DataSourceHook.behind(dataSource).isPresent()) {
       return dataSource;
@@ -70,9 +72,9 @@ final class FencingPostProcessor implements BeanPostProcessor, PriorityOrdered {
   }
 
   /**
-   * Returns the proxy with the {@link DataSourceHook} for a data source, or the data source itself
-   * if it has none. This also serves a bean of a final class, which a proxy cannot replace, because
-   * Spring's classes need only the interface.
+   * Returns the proxy that intercepts a data source's connections, or the data source itself if it
+   * has none. For a final class, the proxy has only the DataSource interface. It cannot replace the
+   * bean then, but it suffices as the target of one of Spring's wrappers.
    */
   @SuppressWarnings("ReferenceEquality")
   private DataSource withHook(DataSource dataSource) {

@@ -83,8 +83,9 @@ final class GuardCheck implements SmartInitializingSingleton {
   }
 
   /**
-   * Inspects a pool that the first lease would need. The inspection has a time limit, because the
-   * pool may wait for its server forever.
+   * Connects to a data source at startup, to find out whether leases must seal it before their work
+   * starts. Otherwise the first lease would have to. This has a time limit, because the pool may
+   * wait for its server forever.
    */
   private static void inspect(DataSourceBean bean) {
     try {
@@ -118,8 +119,9 @@ final class GuardCheck implements SmartInitializingSingleton {
   }
 
   /**
-   * If the managers are listed, warns that the unfenced data sources may be replicas. Only a
-   * connection could tell which are replicas, and the work may never need such a connection.
+   * Warns that the unfenced data sources may be replicas, if {@code
+   * highwater.transactions.managers} is set. That setting lets work under a lease read replicas.
+   * The warning names them all, because only a connection could tell which are replicas.
    */
   private void warnOfReplicas() {
     List<String> unchecked = dataSources(bean -> !isCovered(bean));

@@ -55,8 +55,9 @@ final class JpaDatabase extends GuardedDatabase {
   }
 
   /**
-   * Returns true, because a JDBC manager does not recognize a JPA transaction as a transaction. It
-   * begins its own transaction on the same connection, as Spring Batch does for its metadata.
+   * Returns true, because a JDBC transaction manager can commit in the middle of a JPA transaction.
+   * It does not recognize the JPA transaction, and begins its own on the same connection. Spring
+   * Batch does that for its metadata.
    */
   @Override
   boolean sharesConnections() {

@@ -96,7 +96,7 @@ public final class LeaseTemplate {
    * Acquires a lease, seals, and binds the lease to this thread. This is for adapters that lock and
    * unlock in separate calls. The caller must {@linkplain LeaseScope#unbind unbind} the scope and
    * release its lease. The scope also ends with the web request or the transaction's callbacks in
-   * which it was opened, because the thread then goes on to unrelated work.
+   * which it was opened, because the thread then does unrelated work.
    *
    * @return nothing if the resource is still taken after the wait
    */

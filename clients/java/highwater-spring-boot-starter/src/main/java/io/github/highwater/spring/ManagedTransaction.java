@@ -103,8 +103,9 @@ final class ManagedTransaction implements TransactionSynchronization {
   }
 
   /**
-   * Presents the tokens again if necessary. Spring calls this after any manager's inner
-   * transaction, which may have ended this transaction's claim.
+   * Presents the tokens again if necessary. Spring calls this when an inner transaction of any
+   * manager has ended. If that transaction committed on the same connection, this transaction's
+   * tokens ended with it.
    */
   @Override
   public void resume() {
@@ -140,7 +141,8 @@ final class ManagedTransaction implements TransactionSynchronization {
   }
 
   /**
-   * Throws unless the claim allows the commit. It runs after the application's synchronizations.
+   * Throws if the fenced transaction must not commit, for example because a lease is lost. It runs
+   * after the application's synchronizations.
    */
   void checkBeforeCommit() {
     if (claim == null || execution.isRollbackOnly()) {

@@ -33,10 +33,10 @@ final class PersistenceUnits {
   }
 
   /**
-   * Checks every EntityManagerFactory and tracks its entities, because the application can write
-   * through a factory that has no manager. The factories with a manager have passed {@link
-   * #obstacle}. Work under a lease may never use the other factories, so their obstacles are only
-   * logged.
+   * Starts the check for outdated entities in every EntityManagerFactory, because the application
+   * can write through a factory that has no transaction manager. If such a factory cannot be fenced
+   * safely, that is only logged, because work under a lease may never use it. The factories that
+   * have a manager have already passed {@link #obstacle}.
    */
   static void coverAll(ListableBeanFactory beans, HighwaterProperties.Transactions settings) {
     for (String name :

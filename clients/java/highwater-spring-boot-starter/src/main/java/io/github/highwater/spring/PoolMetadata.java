@@ -8,8 +8,8 @@ import org.springframework.boot.jdbc.metadata.DataSourcePoolMetadataProvider;
  */
 final class PoolMetadata {
   /**
-   * The name of Spring Boot's provider of HikariCP metrics. The bean is recognized by its name,
-   * because without it, its interface may be absent.
+   * The bean name of Spring Boot's provider of HikariCP metrics. The bean is recognized by its
+   * name, because its interface may not be on the class path of an application that lacks the bean.
    */
   static final String HIKARI_PROVIDER = "hikariPoolDataSourceMetadataProvider";
 

@@ -8,12 +8,12 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 
 /**
- * Examines a data source that the work may never use. A pool can take long to report that its
- * database is down, so an attempt has a thread of its own, and only the first attempt gets much
- * time.
+ * Finds out whether a data source can seal, without holding up work that may never use it. A pool
+ * can take long to report that its database is down, so each attempt runs on its own thread, and
+ * the caller waits only for a limited time.
  *
- * <p>The first attempt gets as long as the pool waits, or up to 3 s if the connection that the work
- * is reading cannot see a guard. Later attempts get up to 250 ms.
+ * <p>The caller chooses that time for the first attempt: the pool's own timeout, or 3 s if there is
+ * probably no guard. Later attempts get up to 250 ms.
  */
 final class Probe {
   private static final Duration LATER_WAIT = Duration.ofMillis(250);
@@ -27,8 +27,9 @@ final class Probe {
   }
 
   /**
-   * Starts an attempt unless one is running, and reports whether it finds in time that the data
-   * source can seal.
+   * Reports whether the data source is found, within the time limit, to be able to seal. Starts an
+   * attempt to connect unless one is running. {@code firstWait} is the time limit of the first
+   * attempt.
    */
   boolean findsWriter(Duration firstWait) {
     FutureTask<Access> current;

@@ -24,9 +24,9 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * Seals the databases of the transaction managers, and of data sources without a {@link
  * DataSourceHook}, for one thread's work under one lease.
  *
- * <p>Threads that each hold a connection and wait for another can deadlock on the pool. So a
- * thread that holds a connection seals on that connection. Where it cannot, it leaves the seal to
- * the {@link DataSourceHook}, which seals on the first connection that the work borrows.
+ * <p>Threads that each hold a connection and wait for another can deadlock on the pool. So a thread
+ * that holds a connection seals on that connection. Where it cannot, it leaves the seal to the
+ * {@link DataSourceHook}, which seals on the first connection that the work borrows.
  */
 final class Seal {
   /** The time limit of a seal that is not part of an acquire, which would give its own limit. */
@@ -40,15 +40,16 @@ final class Seal {
   private boolean canDefer;
   private boolean holdsConnection;
   private boolean suspends;
-  // Whether the acquire has returned, after which the sealer must not use the caller's connections.
-  // Guarded by this.
+  // Whether the acquire has returned to the calling thread. The seal runs on another thread, and
+  // must no longer use the calling thread's connections then. Guarded by this.
   private boolean connectionsReturned;
 
   private Seal(Coverage coverage, Map<String, GuardedDatabase> databases) {
     this.coverage = coverage;
     this.databases = databases;
-    // The seal can wait for the work's first connection only if every data source has a hook. One
-    // without a hook could lead to the same database, and be read before the seal.
+    // The seal can be postponed until the work borrows its first connection only if every data
+    // source is behind our proxy, which sees that. Any other data source could lead to the same
+    // database, and be read before the seal.
     canDefer = coverage.dataSources().stream().allMatch(DataSourceBean::isHooked);
   }
 
@@ -100,8 +101,9 @@ final class Seal {
   }
 
   /**
-   * Notes whether a connection of the data source is bound to this thread, and must be hidden from
-   * the work. Unless it is hidden, the work reads on it and bypasses the {@link DataSourceHook}.
+   * Checks whether Spring has bound a connection of the data source to this thread, and if so,
+   * whether it must be unbound while the work runs. The work would otherwise read on that
+   * connection without borrowing it, and so without triggering the seal.
    */
   private void add(DataSourceBean bean) {
     bean.inspect();
@@ -116,8 +118,8 @@ final class Seal {
 
   private static boolean mayHaveGuard(ConnectionHolder bound) {
     try {
-      // The holder can be empty: after a suspension, Spring borrows again only when it is next
-      // used.
+      // Check the handle first, because the holder can be empty: after Spring has resumed a
+      // suspended scope, it borrows a connection only at the next use.
       return bound.getConnectionHandle() != null && Access.of(bound.getConnection()) != Access.NONE;
     } catch (SQLException | UnavailableException broken) {
       return true;

@@ -74,9 +74,9 @@ public final class Host {
   }
 
   /**
-   * Returns a slot's address, and then the others to try if it does not accept a connection. The
-   * others are in descending order, so that the next slot, which a failover uses, does not lead to
-   * the same node.
+   * Returns the name's addresses in the order to try them, beginning with the address at index
+   * {@code slot}. A failover uses the next higher index. The other addresses therefore follow in
+   * descending order, so that this connection and the failover do not fall back to the same node.
    */
   List<InetAddress> addresses(int slot) {
     List<InetAddress> ordered = new ArrayList<>(addresses);

@@ -31,8 +31,8 @@ public final class Pool {
   /**
    * Sends a request, at most once.
    *
-   * @param reconnect distrusts the idle connections, which are closed once a new connection has
-   *     opened
+   * @param reconnect whether to use a new connection, because the idle connections may lead to a
+   *     failed node. They are closed once the new connection has opened
    */
   public void send(Exchange exchange, boolean reconnect) {
     if (idle.isEmpty()) {

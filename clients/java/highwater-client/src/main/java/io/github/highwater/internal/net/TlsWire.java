@@ -57,7 +57,8 @@ final class TlsWire implements Wire {
     if (task != null) {
       task.run();
       if (engine.isInboundDone()) {
-        // The handshake's task has failed, and this call throws its error.
+        // The task has failed the handshake, as with an untrusted certificate. The engine keeps the
+        // error, and throws it from this call.
         engine.wrap(ByteBuffer.allocate(0), outgoing.clear());
       }
     }

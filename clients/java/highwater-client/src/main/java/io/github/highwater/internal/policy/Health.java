@@ -5,14 +5,17 @@ import java.util.function.DoubleSupplier;
 /** What the calls of one client have learned about the cluster. Not thread-safe. */
 public final class Health {
   private static final double SLOW_RESPONSE = 250;
-  // The retry budget: how many retries and hedges of failed calls are allowed before throttling.
+  // The size of the client's retry budget. A call that fails takes one unit for each attempt after
+  // its first, and a call that gets a final response returns one unit. While the budget is empty,
+  // reads and ordinary writes are retried more slowly.
   private static final int FULL_BUDGET = 10;
   // How long the measured latency and the used retry budget are kept without an update.
   private static final double MEMORY = 30_000;
   // The time between writes that are sent although they will probably time out, to notice a
   // recovery.
   private static final double PROBE_INTERVAL = 500;
-  // How long an idle client still refuses writes because its last response was slow.
+  // How long after the last write the measured latency is trusted. After that, the client no longer
+  // refuses a write because of a slowdown that may have ended.
   private static final double STALE_AFTER = 4000;
 
   // The number of endpoints that the user gave, which come first. The others are further addresses
@@ -23,8 +26,8 @@ public final class Health {
   int preferred; // the endpoint at which calls begin
 
   private double lastWrite;
-  // When a write with less time left than the sustained latency last began, to probe for a
-  // recovery. It is reset once that write or a later call is settled.
+  // When the client last sent a write that would probably miss its deadline, to find out whether
+  // the cluster is fast again. It is reset once that write, or a later call, gets a final response.
   private double lastProbe = -Schedule.NEVER;
   private double latency; // a recent peak of the response time
   private double sustained;
@@ -59,9 +62,10 @@ public final class Health {
   }
 
   /**
-   * Records that an attempt of a write begins. It is hopeless if it has less time left than
-   * responses take. Only a hopeless write counts as a probe for a recovery, because any other write
-   * may be slow just because it is large.
+   * Records that an attempt of a write begins. {@code hopeless} means that the write has less time
+   * left than responses are taking. Such a write is sent only as a probe of whether the cluster is
+   * fast again, and postpones the next probe. Other writes do not count as probes, because they may
+   * be slow just because they are large.
    */
   void wrote(double now, boolean hopeless) {
     lastWrite = now;
@@ -71,8 +75,9 @@ public final class Health {
   }
 
   /**
-   * Returns the latency of a lasting slowdown. It is 0 until a write that began after a slow
-   * response was slow too, which an election does not cause.
+   * Returns the latency during a lasting slowdown, and otherwise zero. A slowdown counts as lasting
+   * once a write that began after a slow response is slow too. A leader election does not cause
+   * that, because it delays only the writes that are already in flight.
    */
   public double sustained(double now) {
     forget(now);
@@ -95,7 +100,10 @@ public final class Health {
     }
   }
 
-  /** Records the duration of an attempt that settled its call. */
+  /**
+   * Updates the measured latency with an attempt that began at {@code sent} and has just got a
+   * final response.
+   */
   void sample(double now, double sent) {
     forget(now);
     sampled = now;
@@ -115,8 +123,9 @@ public final class Health {
   }
 
   /**
-   * Reports whether one call should hedge early despite the high latency, in case only its node is
-   * slow.
+   * Reports whether the next call should ignore the high latency, and try another endpoint early.
+   * That shows whether only the preferred endpoint is slow. During a slowdown, this is true once
+   * per MEMORY.
    */
   boolean recheck(double now) {
     boolean due = now - slowSince >= MEMORY;

@@ -2,15 +2,15 @@ package io.github.highwater.internal.policy;
 
 /** What an unsuccessful attempt proves. All but UNKNOWN and QUEUED mean that it changed nothing. */
 public enum Outcome {
-  /** The cluster's state refuses the call, which settles all of its attempts. */
+  /** A final refusal, such as lease-held, which covers the call's earlier attempts too. */
   DECIDED,
-  /** Another attempt would be rejected too. */
+  /** A refusal that a retry would not change, such as a bad request. */
   REJECTED,
-  /** Like REJECTED, because the API key lacks a permission. */
+  /** A 403: the API key lacks a permission, so a retry is useless. */
   DENIED,
-  /** A 401, although another node may accept the API key. */
+  /** A 401 from one node. Another node may know the API key. */
   KEY_UNKNOWN,
-  /** Like KEY_UNKNOWN, for an API key from a file, which may since have been replaced. */
+  /** A 401 for an API key from a file, which may since have been replaced. */
   KEY_REFUSED,
   /** A limit of the node or of the cluster is reached. */
   BUSY,
@@ -18,6 +18,6 @@ public enum Outcome {
   UNAVAILABLE,
   /** The attempt may have been applied, or may yet be. */
   UNKNOWN,
-  /** The wait keeps its place in the queue. */
+  /** A waiting acquire is still in the queue, and must be resent. */
   QUEUED
 }

@@ -9,9 +9,11 @@ import java.util.List;
 import java.util.Optional;
 
 /**
- * The state of one call. Its driver calls {@link #start} whenever {@link #due} has come, and
- * reports each result to {@link #settled} or {@link #failed}. Unless the call is settled, the
- * driver calls {@link #giveUp} when it is {@link #over} or its caller has left.
+ * Decides when and where the attempts of one call are sent, but sends nothing itself. The code that
+ * sends them calls {@link #start} whenever the time {@link #due} has come. It reports a success or
+ * a final refusal to {@link #settled}, and any other result to {@link #failed}. If {@link #settled}
+ * is never called, that code calls {@link #giveUp} once {@link #over} is true or the application
+ * has stopped waiting.
  */
 public final class Schedule {
   /** The time of something that does not happen, and the timeout of a call without one. */
@@ -25,16 +27,19 @@ public final class Schedule {
   private static final double MAX_HEDGE_DELAY = 8000;
   private static final double MIN_BACKOFF = 25;
   private static final double MAX_BACKOFF = 1000;
-  // A call with less than SHORT_TIMEOUT cannot afford the Retry-After that nodes send during a
-  // failover.
+  // During a failover, nodes send a Retry-After of NODE_RETRY_AFTER. A call whose timeout is below
+  // SHORT_TIMEOUT cannot afford that delay, and retries sooner.
   private static final double SHORT_TIMEOUT = 4000;
   private static final double NODE_RETRY_AFTER = 1000;
-  // The cap on a Retry-After that must be short: for a waiter to stay queued, or for a release to
-  // be tried again.
+  // The longest Retry-After that a waiting acquire or a release obeys. After a longer pause, the
+  // acquire could lose its position in the queue, and the release could run out of time for a
+  // retry.
   private static final double BRIEF_RETRY_AFTER = 4000;
-  // The number of nodes to assume if fewer endpoints are listed, which may be load balancers.
+  // The smallest cluster that the client assumes. One or two configured endpoints may be load
+  // balancers with more nodes behind them.
   private static final int MIN_NODES = 3;
-  // How long a call continues after 401s while its API key may yet be accepted.
+  // How long a call keeps retrying after 401 responses, if its API key may still be accepted: by
+  // another node, or once the key's file has been replaced.
   private static final double KEY_GRACE = 10_000;
   private static final double HOUR = 3_600_000;
 
@@ -47,26 +52,30 @@ public final class Schedule {
   private Attempt newest;
   private double due;
   private boolean failOver; // the next attempt goes to the next endpoint
-  private boolean avoided; // whether this call has failed over, moving the preferred endpoint
+  // Whether this call has failed over, so that the endpoint that responds becomes preferred.
+  private boolean avoided;
   private boolean endedInDoubt;
   private boolean refused;
 
-  // The fields below are reset when a node confirms that the wait is queued.
+  // The fields below are reset when a node confirms that a waiting acquire is queued.
   private double since;
   private int failovers;
   private int refusals; // the number of BUSY responses and 401s
   private final BitSet refusers = new BitSet(); // the endpoints that have sent a 401
-  private int oldKeyUntil; // the number of the last attempt that began before the first 401
+  // Attempts up to this number began before the first 401, and may have used an old API key.
+  private int oldKeyUntil;
   private double backoff;
-  private double retryAfter; // the longest Retry-After in this round of the endpoints
-  // Whether a failure in this round had a Retry-After of at most BRIEF_RETRY_AFTER.
+  private double retryAfter; // the longest Retry-After in the current pass over the endpoints
+  // Whether a failure in the current pass over the endpoints had a Retry-After of at most
+  // BRIEF_RETRY_AFTER.
   private boolean brief;
 
   /**
    * Begins a call whose first attempt is due.
    *
    * @param timeout the call's time limit, including any wait
-   * @param patience the longer hedge delay of a call whose duplicates have a cost, or 0
+   * @param patience a longer delay before a second, concurrent attempt, for a call that is costly
+   *     to execute twice, or 0
    */
   public Schedule(Health health, double now, CallKind kind, double timeout, double patience) {
     this.health = health;
@@ -124,7 +133,7 @@ public final class Schedule {
     return Optional.of(newest);
   }
 
-  /** Ends the call with an attempt that succeeded or was DECIDED. */
+  /** Ends the call, because an attempt has succeeded or has received a final refusal. */
   public void settled(double now, Attempt attempt) {
     if (avoided) {
       health.preferred = attempt.endpoint() % health.endpoints;
@@ -136,8 +145,8 @@ public final class Schedule {
   }
 
   /**
-   * Records an attempt that neither succeeded nor was DECIDED, and schedules the next attempt, if
-   * any.
+   * Records an attempt that got neither a success nor a final refusal, and schedules the next
+   * attempt, if any.
    */
   public void failed(double now, Attempt attempt, Verdict verdict, int waiters) {
     Outcome outcome = verdict.outcome();
@@ -165,12 +174,17 @@ public final class Schedule {
     } else if (outcome == Outcome.QUEUED) {
       refreshIn(
           now, newestOpen() ? refreshInterval(max(verdict.position(), waiters)) : MIN_BACKOFF);
-    } else if (attempt.number() == newest.number()) { // only the newest's failure starts a retry
+    } else if (attempt.number() == newest.number()) {
+      // Only the newest attempt's failure schedules a retry. An older attempt already has a
+      // successor.
       failOverIn(now, (failovers + 1) % health.endpoints == 0 ? endRound(now) : 0);
     }
   }
 
-  /** Ends a call that was not settled, and charges its retries and hedges to the budget. */
+  /**
+   * Ends a call that got no final response, and charges its extra attempts to the client's retry
+   * budget.
+   */
   public void giveUp(double now) {
     health.charge(now, failovers);
   }
@@ -201,12 +215,14 @@ public final class Schedule {
   }
 
   private double hedgeDelay(double now) {
-    // Usually hedge after at most an eighth of the timeout, which leaves time for several attempts:
-    // a load balancer may pick the failed node again.
+    // Until most endpoints have an open attempt, send another after at most an eighth of the
+    // timeout. That leaves time for several attempts, which are needed because a load balancer may
+    // pick the failed node more than once.
     double delay =
         reachedMajority() ? share(3) : min(max(HEDGE_DELAY, (now - since) / 2), share(8));
     delay = max(min(delay, LONG_HEDGE_DELAY), patience);
-    // One slow response must not delay the failover of renewals and waits.
+    // A renewal or a waiting acquire uses the latency of a lasting slowdown instead of the recent
+    // peak, so that one slow response does not delay its failover.
     boolean urgent = kind == CallKind.RENEWAL || kind == CallKind.WAIT;
     double latency = urgent ? health.sustained(now) : health.latency(now);
     if (newest.number() == 1 && sampled() && health.recheck(now)) {
@@ -216,9 +232,9 @@ public final class Schedule {
   }
 
   /**
-   * Reports whether every endpoint has been tried and most listed ones have an open attempt, so
-   * that a healthy node has the call already. That does not follow for one or two endpoints, which
-   * may be load balancers.
+   * Reports whether every endpoint has been tried, and most configured endpoints have an open
+   * attempt. Any majority of a working cluster includes a healthy node, so further attempts would
+   * gain little. This is false with one or two configured endpoints, which may be load balancers.
    */
   private boolean reachedMajority() {
     var reached = open.stream().mapToInt(Attempt::endpoint).filter(each -> each < health.listed);
@@ -236,10 +252,11 @@ public final class Schedule {
       // waiting acquire also tries the other nodes, because the limit on waits is per node.
       case BUSY -> !inDoubt() && (!waits || refusals >= max(health.endpoints, MIN_NODES));
       case KEY_UNKNOWN, KEY_REFUSED -> {
-        // Whether every endpoint has had its turn with an API key that was read after the first
-        // 401.
+        // Whether every endpoint has had a try since the first 401, after which an API key's file
+        // is read again.
         boolean triedAll = refusals > health.endpoints;
-        // Whether only a minority has sent a 401. The other endpoints may be electing a leader.
+        // If only a minority of the endpoints has sent a 401, keep trying. The others may accept
+        // the API key, but be unable to respond while they elect a leader.
         boolean minority = 2 * refusers.cardinality() < health.endpoints;
         boolean awaitsFile = outcome == Outcome.KEY_REFUSED && waits && inDoubt();
         boolean mayBeQueued = waits && open.stream().anyMatch(a -> !refusers.get(a.endpoint()));
@@ -250,7 +267,10 @@ public final class Schedule {
     };
   }
 
-  /** Ends a round of endpoints, and returns the pause before the next. */
+  /**
+   * Returns the pause before the endpoints are tried again after each has failed, and increases the
+   * backoff.
+   */
   private double endRound(double now) {
     double random = health.random.getAsDouble();
     double limit = min(share(8), HOUR) * (1 - random / 4);
@@ -294,8 +314,8 @@ public final class Schedule {
   }
 
   /**
-   * Schedules a repeat of the wait at the same node. Unless that node is frozen, the previous
-   * attempt then ends as QUEUED.
+   * Schedules a waiting acquire to be resent to the same node after the delay. A working node then
+   * ends the previous attempt as QUEUED, so silence reveals a frozen node.
    */
   private void refreshIn(double now, double delay) {
     due = now + delay;
