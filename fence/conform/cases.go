@@ -16,9 +16,9 @@ const (
 	caseLevel             = 2  // The enforcement level is not "not enforced".
 	caseFirstToken        = 3  // A holder's write is accepted.
 	caseLargerToken       = 4  // A larger token is accepted and raises the mark.
-	caseLateWrite         = 5  // A late write is rejected, and does not arrive afterwards.
+	caseLateWrite         = 5  // A write with a stale token is rejected, and does not arrive afterwards.
 	caseEqualToken        = 6  // The same token is accepted again.
-	caseLateOnOtherPath   = 7  // A mark raised on one path rejects a late write on every other.
+	caseLateOnOtherPath   = 7  // A mark raised through one write path rejects a stale token on all the others.
 	caseNoToken           = 8  // A write without a token is rejected.
 	caseRestart           = 9  // Marks and values survive --restart.
 	caseSeal              = 11 // A seal raises the mark without changing the value.
@@ -30,23 +30,24 @@ const (
 	caseComparison        = 21 // Tokens are compared as 64-bit integers.
 	caseSimilarName       = 23 // Names are compared byte for byte.
 	caseQuotedName        = 24 // A name may contain quotes and other special characters.
-	caseOpenFirstWrite    = 25 // A successor waits for an open write that has just raised the mark, or that write fails.
-	caseOpenLaterWrite    = 26 // The same as case 25, for an open write whose token was already the mark.
-	caseLateDuringWrite   = 27 // A late write does not pass while the successor's write is open.
-	caseAbortedWrite      = 28 // After an aborted write, the mark and the previous holder's access agree.
+	caseOpenFirstWrite    = 25 // A successor waits for an open write that has raised the mark, or that write fails.
+	caseOpenLaterWrite    = 26 // A successor waits for an open write whose token equals the mark, or that write fails.
+	caseLateDuringWrite   = 27 // A write with a stale token does not pass while the successor's write is open.
+	caseAbortedWrite      = 28 // After a successor aborts its write, the older token is rejected only if the mark rose.
 	caseRace              = 30 // If two holders write at the same moment, the newer value remains.
-	caseLostUpdate        = 38 // Sealing prevents a lost update. Without --authority, two lines first show the loss.
+	caseLostUpdate        = 38 // A seal prevents a lost update. Without --authority, the loss is first shown unsealed.
 	caseIndependence      = 56 // One resource's mark does not affect another's.
-	caseColumns           = 57 // --columns exempts only the other columns.
+	caseColumns           = 57 // With --columns, only updates of unlisted columns need no token.
 	caseInsert            = 58 // --allow-insert exempts only resources that have no mark yet.
-	caseMaintenance       = 59 // Maintenance lasts one transaction, keeps the mark, and is recorded.
+	caseMaintenance       = 59 // Maintenance needs no token for one transaction, keeps the mark, and is logged.
 	caseEviction          = 60 // A stalled holder is evicted, and its successor commits.
 	casePruning           = 61 // After a prune, live leases are accepted and a late holder is rejected.
-	caseOperations        = 62 // --operations exempts only the other operations.
+	caseOperations        = 62 // With --operations, only the unlisted operations need no token.
 	caseEndedLease        = 63 // A proxy with --authority rejects an ended lease whose token is above the mark.
 )
 
-// everyPath runs the core cases on each write path, with two new leases each.
+// everyPath checks on each of the target's write paths that larger and equal tokens are accepted, and that stale and
+// missing tokens are rejected. It acquires two new leases for each path.
 func (r *run) everyPath() {
 	for i, path := range r.target.Paths() {
 		a, b := r.writeAsFirst(path, path)
@@ -82,7 +83,9 @@ func (r *run) races() {
 				resource += fmt.Sprintf("/race-%d", n+1)
 			}
 			a := r.acquire(resource, "A")
-			r.sealWhileLive(a) // a guard that confirms tokens would otherwise always reject A's ended lease
+			// Seal A's token before B's acquire ends A's lease. A guard that asks the cluster would otherwise always
+			// reject A, and there would be no race.
+			r.sealWhileLive(a)
 			b := r.acquire(resource, "B")
 			late, value := r.newValue(), r.newValue()
 			var older, newer error
@@ -94,7 +97,9 @@ func (r *run) races() {
 			both.Go(writers[n%2])
 			both.Go(writers[1-n%2])
 			both.Wait()
-			if r.Owners && isRejection(newer) { // a user's path need not retry after a deadlock
+			// Repeat B's write if it failed on one of the user's own write paths. The race can cause a deadlock, after
+			// which the user's code is not required to retry.
+			if r.Owners && isRejection(newer) {
 				newer = r.write(path, resource, value, b)
 			}
 			if after := r.observe(resource); newer != nil || !after.matches(writtenBy(b, value)) {
@@ -110,7 +115,9 @@ func (r *run) races() {
 // invalidTokens presents numbers outside the range of tokens.
 func (r *run) invalidTokens() {
 	numbers := []int64{0, -1}
-	if !r.Owners { // a guard that accepted such a number would permanently lock the user's resource
+	// Try numbers that are too large only on scratch data. A faulty guard would store such a number as the mark, and so
+	// lock the user's resource permanently.
+	if !r.Owners {
 		numbers = append(numbers, int64(lease.MaxToken)+1, 1<<53, 1<<53+1, 1<<63-1)
 	}
 	for _, n := range numbers {
@@ -214,7 +221,7 @@ func (r *run) lostUpdates() {
 	}
 	a, b = r.acquirePairAround(r.Resource, "", r.sealWhileLive)
 	if errors.Is(r.seal(b), errors.ErrUnsupported) {
-		return // sealAndRestart reports that the target cannot seal
+		return // the target cannot seal, which sealAndRestart adds to the report
 	}
 	what := fmt.Sprintf("A writes, after B (%d) has sealed, and then read", b.Number)
 	r.expectRejection(caseLostUpdate, path, what, a.Resource, a)

@@ -7,9 +7,11 @@ import (
 	"github.com/highwater/highwater/fence"
 )
 
-// checksRows reports whether the guard rejects a write to the scratch data that lacks the token of its resource. A
-// cooperative SQL guard does not: it checks only the tokens that it is given. If the guard is broken, its level does
-// not tell whether tables are guarded too, but the run fails for that level anyway.
+// checksRows reports whether the guard should reject a write to the scratch data that lacks the token of its resource.
+// It is false for a SQL database whose only guard is cooperative.
+//
+// It infers from the enforcement level whether the database also has guarded tables. With the level "not enforced" that
+// inference can be wrong, which does no harm: that level fails the run anyway.
 func (r *run) checksRows() bool {
 	hasGuardedTables := r.report.Level != fence.LevelCooperative && r.report.Level != fence.LevelNone
 	return !r.report.Cooperative || hasGuardedTables
@@ -36,7 +38,9 @@ func (r *run) noteCooperative() {
 func (r *run) expectNeedsToken(number int, path, what string) {
 	switch {
 	case !r.checksRows():
-	case r.Owners && r.report.Cooperative: // only the result tells whether the path writes to a guarded table
+	case r.Owners && r.report.Cooperative:
+		// Accept either outcome. The database has both a cooperative guard and guarded tables, and it is unknown
+		// whether the user's write path touches a guarded table.
 		before, value := r.expectUndisturbed(r.Resource), r.newValue()
 		err := r.write(path, r.Resource, value)
 		after := r.observe(r.Resource)

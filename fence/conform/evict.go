@@ -20,7 +20,8 @@ type Evicter interface {
 // evictionTimeout limits the successor's wait for a guard that fails to evict and has a long lock timeout.
 const evictionTimeout = 30 * time.Second
 
-// eviction leaves a write of A open, and expects B's write to succeed anyway.
+// eviction checks that the guard evicts a stalled holder. It leaves a write by the older holder A open, and expects a
+// write by the successor B to succeed anyway.
 func (r *run) eviction() {
 	t, ok := r.target.(Evicter)
 	if !ok {

@@ -23,21 +23,27 @@ type ExemptTable struct {
 	Name string
 	// Upsert is the clause that makes an INSERT update the value of an existing row.
 	Upsert string
-	// BeginMaintenance starts maintenance in a transaction; it is empty if the check's role cannot. EndMaintenance,
-	// if any, runs before the commit. CountMaintenance counts the records with a reason. {value} is the reason.
+	// These are SQL statements for maintenance, in which a transaction may write without a token. In each, {value}
+	// stands for the reason that is logged.
+	//
+	//   - BeginMaintenance starts maintenance. It is empty if the connection's role may not do that.
+	//   - EndMaintenance, unless it is empty, runs before the commit.
+	//   - CountMaintenance counts the entries of the maintenance log that have the reason.
 	BeginMaintenance, EndMaintenance, CountMaintenance string
 	// Begin presents the tokens and runs the statements in a transaction on its own connection, which stays open.
 	// Its errors are Target.Write's.
 	Begin func(ctx context.Context, statements []Statement, tokens ...fence.Token) (Pending, error)
 	// Query is Database.Query.
 	Query func(ctx context.Context, statement Statement) (string, error)
-	// Operations has the --operations of each of the user's tables; an empty list stands for all three. GuardOnly
-	// replaces the scratch table's exemptions with one of those lists.
+	// Operations has, for each of the user's tables, the operations that need a token (--operations). An empty list
+	// stands for insert, update and delete. GuardOnly changes the scratch table's guard so that exactly the given
+	// operations need a token, and removes its other exemptions.
 	Operations [][]string
 	GuardOnly  func(ctx context.Context, operations []string) error
 }
 
-// exemptTarget presents an ExemptTable as a Target. A resource's value is its row count, value and note.
+// exemptTarget adapts an ExemptTable to the interface Target. The value that it reads for a resource combines the
+// number of the resource's rows with the columns value and note.
 type exemptTarget struct {
 	Target
 	table *ExemptTable
@@ -105,7 +111,7 @@ type exemptStep struct {
 	want      string
 }
 
-// rejected is the want of a step that must fail and change nothing.
+// rejected is the value of exemptStep.want for a transaction that must fail and change nothing.
 const rejected = "rejected"
 
 // exemptions checks that each exemption admits what it should, and no late write.
@@ -165,8 +171,9 @@ func (r *run) steps(resource, value string, steps []exemptStep) {
 	}
 }
 
-// sealDuringInsert seals a resource that has no mark while an insert without a token is open. The row must not appear after
-// the seal has returned, because the holder may have read by then.
+// sealDuringInsert checks --allow-insert, which lets a resource without a mark be inserted without a token. It keeps
+// such an insert open, and meanwhile seals the resource. The row must not appear after the seal has returned, because
+// the holder may have read by then.
 func (r *run) sealDuringInsert(t exemptTarget) {
 	const what = "A makes the first claim during an insert without a token"
 	a := r.acquire(r.Resource+"/first-claim", "A")

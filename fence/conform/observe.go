@@ -22,7 +22,8 @@ type state struct {
 // writtenBy returns the state after a write of value with a token.
 func writtenBy(t fence.Token, value string) state { return state{value, fence.Mark{Number: t.Number}} }
 
-// matches ignores the mark's holder, and the format of a number.
+// matches reports whether s has the value and the mark of want. It ignores the mark's holder, and treats numbers such
+// as 1001 and 1001.00 as equal.
 func (s state) matches(want state) bool {
 	return equal(s.value, want.value) && s.mark.Number == want.mark.Number
 }
@@ -79,8 +80,8 @@ func (r *run) observe(resource string) state {
 	return s
 }
 
-// expectUndisturbed observes a resource, and expects the value that it had last time. This finds a path that reports
-// a rejection and writes later anyway.
+// expectUndisturbed reads a resource's state, and expects its value to be unchanged since the previous read. This finds
+// a write path that reports a rejection, but writes later anyway.
 func (r *run) expectUndisturbed(resource string) state {
 	last, known := r.observed[resource]
 	now := r.observe(resource)
@@ -107,7 +108,7 @@ func (r *run) expectRejection(number int, path, what, resource string, tokens ..
 	})
 }
 
-// withTokens adds to a description the tokens that it does not mention.
+// withTokens appends each token's number to the description what, unless the description already contains it.
 func withTokens(what string, tokens ...fence.Token) string {
 	for _, t := range tokens {
 		if number := strconv.FormatInt(t.Number, 10); !strings.Contains(what, number) {
@@ -130,7 +131,7 @@ func (r *run) expectUnchanged(number int, path, what, resource string, do func()
 	err := do()
 	after := r.observe(resource)
 	seen := verdict(err)
-	if err == nil && after == before { // the writer hides the rejection
+	if err == nil && after == before { // the guard rejected the write, but the write path reported success
 		seen = "nothing written, but success reported"
 	}
 	r.record(Result{Case: number, Path: path, What: what, Expected: "rejected, " + before.String(),

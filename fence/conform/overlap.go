@@ -19,7 +19,7 @@ func (r *run) overlaps() {
 	a, b := r.acquirePair(resource, "")
 	r.expectWrite(caseFirstToken, path, "A writes", a)
 	began := time.Now()
-	_ = r.seal(a) // this seal only measures the usual duration
+	_ = r.seal(a) // time an uncontended seal, to learn how long a writer takes if nothing blocks it
 	r.blockedTime = max(minBlockedTime, blockedFactor*time.Since(began))
 
 	pending, _ := r.open(t, caseAbortedWrite, "B begins a write", b)
@@ -27,7 +27,9 @@ func (r *run) overlaps() {
 		return
 	}
 	if err := pending.Abort(r.ctx); errors.Is(err, errors.ErrUnsupported) {
-		r.observe(resource) // remember the new state: B's mark stays, and on some targets so does B's value
+		// This target cannot undo B's aborted write: the mark stays raised, and on some targets B's value stays too.
+		// Read that state, so that it is not later reported as an unexpected change.
+		r.observe(resource)
 		r.expectRejection(caseAbortedWrite, path, "A writes, after B began, raised the mark and gave up", resource, a)
 		a, b = r.acquirePair(resource, "")
 		r.expectWrite(caseFirstToken, path, "A writes", a)
@@ -71,7 +73,7 @@ func (r *run) commitDuring(pending Pending, rival func() error) (overtook bool, 
 	}
 }
 
-// lateWriteDuringWrite lets A write while a write of B is open.
+// lateWriteDuringWrite checks that a write with the older token a fails while a write with the newer token b is open.
 func (r *run) lateWriteDuringWrite(t Opener, a, b fence.Token) {
 	pending, value := r.open(t, caseLateDuringWrite, "B begins a write", b)
 	if pending == nil {
@@ -91,7 +93,8 @@ func (r *run) lateWriteDuringWrite(t Opener, a, b fence.Token) {
 	r.expectRejection(caseLateDuringWrite, path, "A writes late, after B committed", a.Resource, a)
 }
 
-// sealDuringWrite lets B seal while a write of A is open. Either B waits for A's commit, or that commit fails.
+// sealDuringWrite seals the newer token b while a write with the older token a is open. Either the seal must wait for
+// that write to commit, or the commit must fail.
 func (r *run) sealDuringWrite(t Opener, number int, a, b fence.Token) {
 	before := r.observe(a.Resource)
 	pending, value := r.open(t, number, fmt.Sprintf("A (%d) begins a write", a.Number), a)
@@ -105,7 +108,8 @@ func (r *run) sealDuringWrite(t Opener, number int, a, b fence.Token) {
 	}
 	after, want := r.observe(a.Resource), writtenBy(b, value)
 	seen, ok := "B waited", sealErr == nil && commitErr == nil && after.matches(want)
-	if sealErr == nil && errors.Is(commitErr, fence.ErrEvicted) { // a slow commit is evicted like a stalled write
+	// The guard may evict A if its commit is slow, as it would a stalled holder. A's value must then be absent.
+	if sealErr == nil && errors.Is(commitErr, fence.ErrEvicted) {
 		ok = after.matches(writtenBy(b, before.value))
 	} else if overtook {
 		seen, ok = "B did not wait", isRejection(commitErr) && after.matches(writtenBy(b, before.value))

@@ -17,10 +17,12 @@ type Pruner interface {
 	RehearsePruning(ctx context.Context, p Pruning) ([]error, error)
 }
 
-// Pruning describes a rehearsal.
+// Pruning is the input of [Pruner.RehearsePruning]: the prune to simulate, and the tokens to present after it.
 type Pruning struct {
-	Floor        lease.Token // the new minimum mark
-	Keep, Remove []string    // the resources with (Keep) and without (Remove) a live lease below Floor
+	Floor lease.Token // the new minimum mark
+	// Keep names the resources that have a live lease with a token below Floor, and so need a mark. Remove names the
+	// resources whose marks are to be deleted.
+	Keep, Remove []string
 	Present      []fence.Token
 }
 

@@ -25,7 +25,8 @@ func (r *run) sealAndRestart() {
 		r.skip("a restart of the store (9): name a command with --restart")
 		return
 	}
-	// The restart follows a write and, if possible, a seal, because a store can lose either.
+	// Write, and seal if the target can, just before the restart. A store can lose a mark that was raised in either
+	// way.
 	r.expectWrite(caseLargerToken, path, "B writes, right before the restart", b)
 	lateName, late, currentName, current := "A", a, "B", b
 	if sealErr == nil {

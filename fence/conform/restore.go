@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// saveOriginal reads the user's value, which the run restores at its end.
+// saveOriginal reads and remembers the value of the user's resource, so that the run can write it back at its end.
 func (r *run) saveOriginal() error {
 	switch r.original = r.read(r.Resource); {
 	case r.err != nil:
@@ -34,9 +34,11 @@ func (r *run) saveOriginal() error {
 func (r *run) rehearseRestore() {
 	token := r.acquire(r.Resource, "A")
 	if r.mark(r.Resource).Number >= token.Number || r.err != nil {
-		return // everyPath reports a mark that is too high
+		return // the run has failed, or the mark is above the cluster's tokens, which everyPath reports
 	}
-	r.sealWhileLive(token) // sit out a new proxy's start delay here; a user's command would report it as a rejection
+	// A proxy that has just started delays new tokens. Wait that out with a seal, which retries: a write through the
+	// user's command would report the delay as a rejection.
+	r.sealWhileLive(token)
 	const rule = `"read" must return only the value`
 	for _, path := range r.target.Paths() {
 		now, err := r.writeOriginal(path, token)
@@ -92,7 +94,8 @@ func (r *run) restore() (err error) {
 	if now, err := r.target.Read(r.ctx, r.Resource); err == nil && equal(now, r.original) {
 		return nil
 	}
-	// Ignore a failure to acquire a new lease: the last token still works, unless another holder has written since.
+	// Acquire a new lease for writing the value back, but ignore a failure. The run's latest token is still accepted,
+	// unless another holder has written since.
 	r.acquire(r.Resource, "B")
 	r.err = nil
 	for _, path := range r.target.Paths() {

@@ -117,7 +117,8 @@ func (r *run) all() (err error) {
 		return err
 	}
 	omitted := "other resources, holders and names, deletion, open writes, exemptions"
-	// Suggest a run on scratch data, unless the guard is a proxy, which has none.
+	// Suggest running without --paths, which tries the omitted cases on scratch data. Do not suggest it for the HTTP
+	// proxy, which has no scratch data.
 	if user, ok := r.target.(*userPaths); !ok || len(user.Target.Paths()) > 0 {
 		omitted += ": run without --paths"
 	}
@@ -127,7 +128,8 @@ func (r *run) all() (err error) {
 	return errors.Join(err, r.restore())
 }
 
-// runCases runs cases until one cannot finish. omitted describes the cases that are not among them.
+// runCases runs the cases in order, until one sets r.err. omitted describes the cases that this run leaves out, for the
+// report's list of what was not tried.
 func (r *run) runCases(omitted string, cases ...func()) error {
 	for _, c := range cases {
 		if r.err == nil {
@@ -163,8 +165,9 @@ func (r *run) acquirePair(resource, path string) (a, b fence.Token) {
 	return r.acquirePairAround(resource, path, func(fence.Token) {})
 }
 
-// writeAsFirst acquires the lease for A and then for B, and expects a write by A on path to be accepted. A writes after
-// B's acquire, unless the guard requires A's lease to be live.
+// writeAsFirst acquires the lease for holder A and then for holder B, and expects a write by A on path to be accepted.
+// A normally writes after B's acquire, which shows that only the mark decides. If the guard confirms tokens with the
+// cluster, A writes before B's acquire, while its lease is live.
 func (r *run) writeAsFirst(reportedPath, path string) (a, b fence.Token) {
 	write := func(a fence.Token) { r.expectWrite(caseFirstToken, path, "A writes", a) }
 	if r.report.ConfirmsTokens {
@@ -175,8 +178,9 @@ func (r *run) writeAsFirst(reportedPath, path string) (a, b fence.Token) {
 	return a, b
 }
 
-// sealWhileLive seals token while its lease is live, if the guard confirms tokens with the cluster. The guard then accepts
-// the token even after the lease has ended. A failure is ignored, because later writes reveal it.
+// sealWhileLive seals a token if the guard confirms tokens with the cluster, and otherwise does nothing. Call it while
+// the token's lease is live. The guard remembers the confirmation, and so accepts the token even after the lease has
+// ended. A failure is ignored, because the later writes with the token reveal it.
 func (r *run) sealWhileLive(token fence.Token) {
 	if r.report.ConfirmsTokens {
 		_ = r.seal(token)
@@ -187,7 +191,8 @@ func (r *run) sealWhileLive(token fence.Token) {
 func (r *run) acquirePairAround(resource, path string, between func(a fence.Token)) (a, b fence.Token) {
 	mark := r.mark(resource)
 	if a = r.acquire(resource, "A"); a.Number == mark.Number && mark.Holder == "" {
-		// fence raise --from-authority sets the mark to the next token, so A needs the token after that.
+		// A's token equals the mark, because highwater fence raise --from-authority sets marks to the cluster's next
+		// token. Acquire again, to get a token above the mark.
 		a = r.acquire(resource, "A")
 	}
 	between(a)

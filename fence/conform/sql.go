@@ -105,7 +105,8 @@ func tokenLength(sql, before string) (int, error) {
 	case strings.HasPrefix(sql, "/*"):
 		return closed(2, "*/")
 	case sql[0] == '"' || sql[0] == '`':
-		return closed(1, sql[:1]) // a doubled quote parses as two adjacent strings
+		// An escaped (doubled) quote needs no special case: the text is read as two adjacent quoted parts.
+		return closed(1, sql[:1])
 	case sql[0] == '\'':
 		if escapes := strings.HasSuffix(strings.ToUpper(before), "E"); !escapes {
 			return closed(1, "'")

@@ -70,9 +70,11 @@ type Pending interface {
 	Abort(ctx context.Context) error
 }
 
-// Hold implements Opener.Open for a guard that runs a callback between checking the token and storing the data. The
-// function hold must perform the write, call inside from that callback, and fail if inside fails. inside blocks until
-// Commit or Abort, and may be called repeatedly. Abort leaves the mark raised.
+// Hold turns a write that has a callback into an open write, for implementing Opener.Open. It suits a guard that runs
+// the callback after checking the token and before storing the data.
+//
+// The function hold must perform the write, call inside from the callback, and fail if inside fails. inside blocks
+// until the result's Commit or Abort is called, and may be called repeatedly. Abort leaves the mark raised.
 func Hold(hold func(inside func() error) error) (Pending, error) {
 	h := &heldWrite{entered: make(chan struct{}), resume: make(chan error, 1), finished: make(chan error, 1)}
 	wait := sync.OnceValue(func() error {
@@ -121,8 +123,8 @@ type About struct {
 	Server string `json:"server"`
 	// Marks says where the marks are stored, such as "table fence.high_water of the database billing".
 	Marks string `json:"marks"`
-	// Level is the enforcement level, and Findings are the reasons for it. If the kind of target limits the level, the
-	// first finding says why.
+	// Level is the enforcement level, and Findings are the reasons for it. If this kind of store can never reach the
+	// highest level, the first finding says why.
 	Level    fence.Level     `json:"level"`
 	Findings []fence.Finding `json:"findings"`
 	// Access lists who can write to the guarded data. It reveals write paths that the check may have missed.
