@@ -14,8 +14,9 @@ const disconnectPollInterval = time.Second
 
 var errClientLeft = errors.New("its client left a quarantine ago")
 
-// abortWhenAbandoned returns a context that ends with parent, or one quarantine after the request's client has left.
-// A service that hangs would otherwise fill the proxy. The caller must call stop.
+// abortWhenAbandoned returns a context that ends with parent, or once the request's client has been gone for
+// Config.Quarantine. Without that limit, requests to a service that hangs would use up the proxy's connections. The
+// caller must call stop.
 func (p *Proxy) abortWhenAbandoned(parent context.Context, r *http.Request) (aborted context.Context, stop func()) {
 	aborted, cancel := context.WithCancelCause(parent)
 	outlasts := func(d time.Duration) bool {
@@ -25,7 +26,9 @@ func (p *Proxy) abortWhenAbandoned(parent context.Context, r *http.Request) (abo
 		}
 		return aborted.Err() == nil
 	}
-	watch := time.AfterFunc(disconnectPollInterval, func() { // most requests have finished by then
+	// Start polling for a disconnect only after a delay, so that the many requests that finish sooner need no
+	// goroutine.
+	watch := time.AfterFunc(disconnectPollInterval, func() {
 		for r.Context().Err() == nil && !overload.ClientLeft(r.Context()) {
 			if !outlasts(disconnectPollInterval) {
 				return

@@ -29,7 +29,8 @@ const (
 	resetPath   = adminPrefix + "reset"
 )
 
-// Size limits of request bodies, in bytes. A reset lists every mark to lower.
+// The size limits of the admin API's request bodies, in bytes. The limit for a reset is large because its body lists
+// every mark to lower.
 const (
 	maxRaiseBody = 64 << 10
 	maxResetBody = 64 << 20
@@ -71,7 +72,8 @@ type resetBody struct {
 // markList is the response that lists or lowers marks.
 type markList struct {
 	Marks []fence.NamedMark `json:"marks"`
-	// Busy names the resource at which a reset stopped, because a request with its mark is in flight.
+	// Busy names the resource whose mark a reset could not lower, because a request with that token is in flight. The
+	// reset stops at that resource.
 	Busy string `json:"busy,omitzero"`
 }
 

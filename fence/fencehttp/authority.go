@@ -22,9 +22,11 @@ type Authority interface {
 
 var errForbidden = &lease.Error{Code: lease.CodeForbidden}
 
-// slowConfirmation is how long the cluster may take to confirm a token before a request whose client seems to have
-// left is dropped. It is shorter than a client's timeout. After a longer time, the client may have given up and sent a
-// newer write, which its first write must not overwrite.
+// slowConfirmation is the time after which the cluster's confirmation of a token counts as slow. It is shorter than a
+// client's timeout.
+//
+// After a slow confirmation, the proxy drops a request whose client seems to have disconnected. That client may have
+// timed out and sent a newer write, which the delayed request must not overwrite.
 const slowConfirmation = 250 * time.Millisecond
 
 // confirm asks the cluster, if the proxy has an authority, and rejects a token that does not hold its resource's lease.
@@ -34,7 +36,7 @@ func (p *Proxy) confirm(ctx context.Context, t fence.Token) error {
 	if p.leases == nil {
 		return nil
 	}
-	if err := p.gates.Check(t); err != nil { // this check needs no read of the cluster
+	if err := p.gates.Check(t); err != nil { // if the mark already rejects the token, do not ask the cluster
 		return err
 	}
 	// Ask the cluster even if ctx is cancelled. net/http also cancels ctx if the client has only closed its sending
@@ -54,7 +56,9 @@ func (p *Proxy) confirm(ctx context.Context, t fence.Token) error {
 	case err != nil:
 		return &lease.Error{Code: lease.CodeNoLeader,
 			Detail: fmt.Sprintf("the proxy cannot ask the cluster about the lease %s: %v", t.Resource, err)}
-	case !holds: // stale-token is the code that makes every released client stop
+	case !holds:
+		// Use the code stale-token although no mark rejected the token, because all released clients stop working when
+		// they get that code.
 		return &lease.Error{Code: lease.CodeStaleToken,
 			Detail: fmt.Sprintf("this request needs the lease %s, which token %d does not hold", t.Resource, t.Number)}
 	}
@@ -77,7 +81,9 @@ func (p *Proxy) checkAuthority(ctx context.Context) {
 		case err == nil:
 			p.logger.Info("the cluster confirms tokens")
 			return
-		case errors.Is(err, errForbidden): // do not retry: the API key may still allow all names that are really in use
+		case errors.Is(err, errForbidden):
+			// The API key may not read one of the example names that were derived from the rules. Log that once and
+			// stop checking, because the API key may still cover all names that requests really use.
 			p.logger.Error("the proxy's API key needs the permission read for every lease that a rule produces", "error", err)
 			return
 		case isCredentialError(err):

@@ -11,22 +11,22 @@ import (
 	"time"
 )
 
-// interruptEvery is how often a read is interrupted until it returns. One interruption is not enough, because a read
-// that is just beginning replaces the deadline.
+// interruptEvery is how often abandon sets an expired read deadline, to interrupt a read of the client's body. Setting
+// it once is not enough, because a read that is just beginning replaces it with a new deadline.
 const interruptEvery = 10 * time.Millisecond
 
 var errServiceGone = errors.New("the connection to the service ended within the request's body")
 
-// detachedBody keeps an exchange with the service from waiting for a silent client. net/http would otherwise withhold the
-// response, with the gate held, in these ways:
+// detachedBody is a request body whose Read can return while the underlying read from a silent client is still blocked.
+// Without it, net/http would hold back the service's response, and keep larger tokens waiting, in two ways:
 //
-//   - ReverseProxy and the transport close the body. A server's body then waits for the read in progress, and reads up to
-//     256 KiB more.
+//   - ReverseProxy and the transport close the body. Closing a server's request body waits for the read in progress,
+//     and then reads up to 256 KiB more.
 //   - A transport waits for the read in progress before it reports an error or, with HTTP/2, ends a response.
 //
-// A deadline cannot end that read, because the deadline would also cancel the client's request. So the read is left
-// running until the exchange is over. It runs in a coroutine, because switching to a coroutine wakes no thread, whereas
-// a handover to a goroutine would wake a thread for each read.
+// A deadline cannot end the blocked read, because a timeout would also cancel the client's request. So the read is left
+// running until the response has been handled. It runs in a coroutine (iter.Pull2), because switching to a coroutine
+// wakes no thread, whereas a handover to a goroutine would wake a thread for each read.
 type detachedBody struct {
 	source io.Reader
 	ended  chan struct{} // closed once source is no longer read
@@ -37,8 +37,8 @@ type detachedBody struct {
 
 	open    context.Context
 	close   context.CancelCauseFunc
-	conn    atomic.Pointer[patientConn] // nil with a Config.Transport
-	watched *patientConn                // the connection whose end already closes this body
+	conn    atomic.Pointer[patientConn] // the connection to the service; nil if Config.Transport is set
+	watched *patientConn                // the value of conn for which Read has arranged to close this body
 }
 
 func newDetachedBody(source io.Reader) *detachedBody {
@@ -49,7 +49,7 @@ func newDetachedBody(source io.Reader) *detachedBody {
 	context.AfterFunc(b.open, func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		stop() // waits for a read that was left running
+		stop() // ends the coroutine, after waiting for any read of source that is still blocked
 		copyBuffers{}.Put(b.buffer)
 		close(b.ended)
 	})
@@ -86,8 +86,9 @@ func (b *detachedBody) Read(p []byte) (int, error) {
 	return copy(p, b.buffer[:n]), err
 }
 
-// resume runs the coroutine for one read of the source, and returns the result. It does so on a new goroutine, unless
-// the caller is the proxy's own transport, whose goroutine is known not to be locked to a thread.
+// resume runs the coroutine that reads the client's body for one read, and returns the result. A goroutine that is
+// locked to its thread must not resume the coroutine, so resume normally uses a new goroutine. ownTransport skips that:
+// it means that the caller is the proxy's own transport, whose goroutines are never locked.
 func (b *detachedBody) resume(ownTransport bool) (int, error) {
 	if ownTransport {
 		n, err, _ := b.next()
@@ -99,10 +100,12 @@ func (b *detachedBody) resume(ownTransport bool) (int, error) {
 	return n, err
 }
 
-// reads is the body of the coroutine: it yields the result of each read of source. If the body is closed during a read,
-// another goroutine yields in its place, so that Read can return.
+// reads is the coroutine that reads the client's body: it yields the result of each read of b.source. If b is closed
+// while such a read is blocked, another goroutine calls yield instead, so that b.Read can return.
 func (b *detachedBody) reads(yield func(int, error) bool) {
-	var owed atomic.Bool // a yield is owed; whoever clears the flag must yield
+	// owed is set while b.Read waits for a result. This goroutine and the callback below race to clear it, and the
+	// winner calls yield.
+	var owed atomic.Bool
 	gaveUp := make(chan struct{})
 	context.AfterFunc(b.open, func() {
 		defer close(gaveUp)
@@ -118,7 +121,7 @@ func (b *detachedBody) reads(yield func(int, error) bool) {
 			n, err = b.source.Read(b.buffer)
 		}
 		if !owed.Swap(false) {
-			<-gaveUp // an iterator must outlast its calls of yield
+			<-gaveUp // the callback above is calling yield; an iterator must not return before that call does
 			return
 		}
 		if !yield(n, err) {
@@ -133,9 +136,11 @@ func (b *detachedBody) Close() error {
 	return nil
 }
 
-// abandon interrupts the read of an incomplete body and waits for it, because the read must not outlive the handler.
-// Unless hangUp is set, net/http then reads some more of the body, because a client may look for its response only
-// after it has sent everything.
+// abandon interrupts the read of an incomplete body and waits for it to return, because the read must not outlive the
+// handler.
+//
+// With hangUp, all later reads from the client fail too. Without it, net/http reads and discards some more of the body,
+// for clients that read the response only after they have sent everything.
 func (b *detachedBody) abandon(control *http.ResponseController, hangUp bool) {
 	b.close(http.ErrBodyReadAfterClose)
 	for reading := true; reading; {

@@ -37,7 +37,9 @@ func checkNamedLease(r *http.Request, t fence.Token) error {
 		return lease.BadRequest(credentialsHeader, "the user must be %s, or %s and the lease's name in base64url without padding",
 			proxyuser.Plain, proxyuser.Prefix)
 	}
-	if held != t.Resource { // stale-token is the code that makes every released client stop
+	// The token belongs to another lease. Use the code stale-token, because all released clients stop working when they
+	// get that code.
+	if held != t.Resource {
 		return &lease.Error{Code: lease.CodeStaleToken,
 			Detail: fmt.Sprintf("this request needs the lease %s, but token %d is for %s", t.Resource, t.Number, held)}
 	}

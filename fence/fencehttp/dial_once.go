@@ -26,7 +26,9 @@ var errNotResent = errors.New("the service closed the connection or reset the st
 // Config.Transport may have other reasons than net/http.
 type onceTransport struct {
 	http.RoundTripper
-	onlyRefusals bool // the transport is the proxy's own, so only a refusal makes it resend an HTTP/2 request
+	// onlyRefusals means that the wrapped transport is the proxy's own. That transport resends an HTTP/2 request only
+	// if the service has refused it without running it, so such a resend is safe.
+	onlyRefusals bool
 }
 
 func (t onceTransport) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -34,7 +36,8 @@ func (t onceTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Body != nil || rules.IsRead(r.Method) && !x.isGuarded() {
 		return t.RoundTripper.RoundTrip(r)
 	}
-	ctx, cancel := context.WithCancelCause(r.Context()) // ends with the exchange, so cancel need not be called
+	// Do not defer cancel, because the response is read after RoundTrip returns. The parent context ends after that.
+	ctx, cancel := context.WithCancelCause(r.Context())
 	var sentHTTP1, sentHTTP2 atomic.Bool
 	idempotent := looksIdempotent(r)
 	resp, err := t.RoundTripper.RoundTrip(r.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
@@ -54,7 +57,9 @@ func (t onceTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 				return
 			}
 			cancel(errNotResent)
-			if !isHTTP2(info.Conn) { // cancelling is not enough: HTTP/1.1 writes a request before it checks the context
+			// With HTTP/1.1, also close the connection to stop the resend. That transport writes a request before it
+			// checks whether the context is cancelled.
+			if !isHTTP2(info.Conn) {
 				info.Conn.Close()
 			}
 		},

@@ -57,8 +57,9 @@ func (c *patientConn) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// SetWriteDeadline also makes a failed Write return at once, for as long as a deadline is set. crypto/tls sets a
-// deadline before its closing alert, which the transport can send while it has locked its pool.
+// SetWriteDeadline sets the deadline. While a deadline is set, a failed Write returns at once instead of waiting for
+// the service's response. That keeps the closing of a TLS connection fast: crypto/tls sets a deadline before it writes
+// its closing alert, and the transport may have locked its whole pool meanwhile.
 func (c *patientConn) SetWriteDeadline(t time.Time) error {
 	c.hurried.Store(!t.IsZero())
 	return c.Conn.SetWriteDeadline(t)

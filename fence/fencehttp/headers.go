@@ -84,7 +84,7 @@ func checkLength(w http.ResponseWriter, r *http.Request) error {
 	}
 	switch r.Method {
 	case http.MethodPost, http.MethodPut, http.MethodPatch: // other methods define no meaning for a body
-		w.Header().Set("Connection", "close") // the next bytes may be the body
+		w.Header().Set("Connection", "close") // or the unread body would be parsed as the next request
 		return lease.BadRequest("Content-Length", "is required with HTTP/1.0")
 	}
 	return nil

@@ -9,8 +9,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// isProxied reports whether a request comes from a program that uses p as its HTTP proxy. Some S3 tools send no
-// credentials until they are asked, so there a request line with a host counts too.
+// isProxied reports whether a request comes from a program that uses p as its HTTP proxy, as its proxy credentials
+// show. With Config.S3, an absolute URL in the request line shows it too, because some S3 tools send credentials only
+// after a 407 response.
 func (p *Proxy) isProxied(r *http.Request) bool {
 	_, _, found := proxyCredentials(r)
 	return found || p.s3 && r.URL.Host != ""
@@ -37,8 +38,9 @@ func (p *Proxy) checkDestination(r *http.Request) error {
 	return nil
 }
 
-// signedHost returns the Host for the service: the spelling that a proxied program has used, and may have signed, or ""
-// for the target's own spelling. Signers omit the default port.
+// signedHost returns the Host header to send to the service, or "" to use the host of Config.Target. A program that
+// uses p as its HTTP proxy may have signed its own spelling of the host, so that spelling is kept. The port 80 is
+// removed, because signatures omit the default port.
 func (p *Proxy) signedHost(r *http.Request) string {
 	if !p.isProxied(r) {
 		return ""

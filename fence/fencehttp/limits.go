@@ -8,7 +8,8 @@ import (
 	"github.com/highwater/highwater/internal/overload"
 )
 
-// The proxy's own limits, besides those of the gates.
+// The names under which the proxy logs and counts the limits that it reaches. Packages gate and overload define further
+// names.
 const (
 	adminBodySize    overload.Limit = "admin_body_size"
 	bulkDeleteSize   overload.Limit = "bulk_delete_size"
@@ -25,14 +26,17 @@ func newLimiter(memory int64, logger hclog.Logger) *overload.Limiter {
 	return limits
 }
 
-// reserve counts a request that may wait for the gate or the service against the limits, until release is called.
-// buffer is the memory that its body needs, in bytes. The error is a too-busy *lease.Error.
+// reserve counts a request against the proxy's limits on memory and on long-running requests, until release is called.
+// Call it before the request waits for older tokens or for the service. buffer is the memory that the body needs, in
+// bytes. The error is a too-busy *lease.Error.
 func (p *Proxy) reserve(r *http.Request, buffer int64) (release func(), err error) {
 	size := buffer + int64(len(r.RequestURI))
 	for name, values := range r.Header {
 		for _, value := range values {
-			const overhead = 64                                // the bytes of a map entry and a slice
-			size += int64(len(name) + len(value) + 2*overhead) // the forwarded request has a copy of the map
+			// overhead estimates the bytes that a header needs besides its text, for a map entry and a slice. It counts
+			// twice, because the forwarded request has a copy of the header map.
+			const overhead = 64
+			size += int64(len(name) + len(value) + 2*overhead)
 		}
 	}
 	var memory *overload.Reservation

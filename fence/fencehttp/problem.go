@@ -15,7 +15,9 @@ import (
 func Error(w http.ResponseWriter, err error) {
 	e := problem(err)
 	response := wire.FromError(e)
-	if e.Code == lease.CodeStaleToken && e.HighWater == 0 { // the cluster refused the token, and no mark did
+	// A stale-token error without a mark means that the token was rejected for not holding the lease, and not for being
+	// below the mark. Give it a title that says so.
+	if e.Code == lease.CodeStaleToken && e.HighWater == 0 {
 		response.Title = "The token does not hold the lease"
 	}
 	writeProblem(w, response)

@@ -2,12 +2,13 @@ package fencehttp
 
 import "time"
 
-// reviewLastStop decides whether an earlier proxy may have forwarded requests that the state does not show, and makes
-// tokens wait for them.
+// reviewLastStop runs at the start. It decides whether the service may still be running an earlier proxy's requests
+// that the state directory does not list as in flight. If so, it delays tokens for Config.Quarantine:
 //
-// If the rules have changed, every token waits: such a request may have needed no token, or the token of another
-// resource. If the state may be outdated, new tokens wait, but only with an authority. Without an authority, waiting
-// would not help, because the marks may be lost too.
+//   - If the rules have changed, all tokens wait. Under the old rules, a running request may have needed no token, or
+//     the token of another resource.
+//   - If the state directory is new or may be outdated, tokens above the mark wait, but only with Config.Authority.
+//     Without an authority, waiting would not help: the marks may be lost too, so stale tokens would pass anyway.
 func (p *Proxy) reviewLastStop() {
 	now, rules := time.Now(), p.rules.String()
 	end := now.Add(p.quarantine)
@@ -25,7 +26,7 @@ func (p *Proxy) reviewLastStop() {
 		return
 	case p.store.IsNew():
 		doubt = "the state directory is new"
-	case age < 0 || age > p.quarantine: // the state may be a backup
+	case age < 0 || age > p.quarantine: // without a recent orderly stop, the state may come from a backup
 		doubt = "the state directory shows no recent orderly stop"
 	default:
 		return
@@ -42,7 +43,8 @@ func (p *Proxy) reviewLastStop() {
 	}
 }
 
-// noteUnrecordedRequest notes that for one quarantine, the service may be running a request that no gate knows of.
+// noteUnrecordedRequest remembers that the service may be running a request that is not tracked as in flight, from now
+// until Config.Quarantine has passed.
 func (p *Proxy) noteUnrecordedRequest() { p.unrecordedUntil.Store(new(time.Now().Add(p.quarantine))) }
 
 // recordStop stores that the proxy has stopped in an orderly way, and that no request is still running, as far as each
@@ -52,7 +54,9 @@ func (p *Proxy) recordStop() {
 	if !now.Before(p.earlierRequestsEnd) {
 		_ = p.store.RecordStop(p.rules.String())
 	}
-	unguarded := p.unguarded.Load() // read first, because a request sets unrecordedUntil before it leaves this count
+	// Read this count before unrecordedUntil. A request without a token that ends with an unknown outcome sets
+	// unrecordedUntil before it decrements the count, so this order cannot miss it.
+	unguarded := p.unguarded.Load()
 	inFlight, quarantined := p.gates.Activity()
 	until := p.unrecordedUntil.Load()
 	if unguarded == 0 && inFlight == 0 && len(quarantined) == 0 && (until == nil || !now.Before(*until)) {

@@ -78,9 +78,9 @@ func (p *Proxy) warnOfService(message string, r *http.Request) {
 	p.log.warn(message, fields...)
 }
 
-// watchForHang logs a request and counts it as overdue once the service has neither read its body nor responded for as
-// long as a quarantine. The request counts until stop is called. watchForHang wraps the request's body to notice the
-// reads.
+// watchForHang detects a service that hangs. If the service neither reads the request's body nor responds for
+// Config.Quarantine, it logs a warning, and counts the request in p.overdue until stop is called. It wraps the
+// request's body to notice the reads.
 func (p *Proxy) watchForHang(r *http.Request) (stop func()) {
 	method, path := r.Method, r.URL.Path
 	watching, cancel := context.WithCancel(context.Background())

@@ -35,7 +35,7 @@ type tlsConn struct {
 
 func (c *tlsConn) Read(b []byte) (int, error) {
 	c.first.Do(func() { c.explain(c.Handshake()) })
-	return c.Conn.Read(b) // repeats the handshake's error
+	return c.Conn.Read(b) // if the handshake has failed, Read returns the same error
 }
 
 var errPlainHTTP = &lease.Error{Code: lease.CodeBadRequest, Detail: "the proxy's URL must begin with https://"}

@@ -106,7 +106,9 @@ func rejection(resp *http.Response, token fence.Token) error {
 	case apiErr.Code == lease.CodeStaleToken:
 		err = &fence.StaleTokenError{Resource: token.Resource, Token: token.Number,
 			HighWater: int64(apiErr.HighWater), Cause: apiErr}
-		if apiErr.HighWater == 0 { // no mark rejected the token but the cluster did, so add the proxy's reason
+		// Without a mark in the response, the token was rejected for not holding the lease. Include the proxy's
+		// explanation, which the StaleTokenError lacks.
+		if apiErr.HighWater == 0 {
 			err = fmt.Errorf("%s: %w", apiErr.Detail, err)
 		}
 	case apiErr.Code == lease.CodeTokenConflict:
@@ -196,8 +198,8 @@ func seal(ctx context.Context, client *http.Client, proxy string, token fence.To
 	return err
 }
 
-// unavailableError matches fence.ErrBusy, because a retry can succeed. It lacks ErrBusy's text, which blames an older
-// write.
+// unavailableError wraps the error of a proxy that is overloaded or cannot reach the cluster. It matches fence.ErrBusy,
+// because a retry can succeed. It omits the text of ErrBusy, which would wrongly blame an older write.
 type unavailableError struct{ error }
 
 func (e unavailableError) Unwrap() []error { return []error{fence.ErrBusy, e.error} }

@@ -60,7 +60,7 @@ func (p *parser) content(element string) error {
 	before := len(p.keys)
 	var seen []string
 	for {
-		token, err := p.decoder.RawToken() // Token would hide prefixes
+		token, err := p.decoder.RawToken() // unlike Token, RawToken keeps namespace prefixes, which must be rejected
 		if err == io.EOF && element == "" {
 			return nil
 		} else if err != nil {

@@ -26,18 +26,20 @@ const (
 // gate is the state of one resource. It stays in memory while it is in use, and shortly afterwards.
 type gate struct {
 	resource string
-	refs     int // guarded by Set.mu; a gate without references is not locked and may be evicted
+	// refs counts the callers of Set.lock that use this gate, and is guarded by Set.mu. At zero, nobody holds mu, and
+	// the gate may be dropped from memory.
+	refs int
 
 	mu       sync.Mutex
 	loaded   bool          // whether mark has been read from the store
 	mark     fence.Mark    // the stored mark, without the minimum mark applied
 	inFlight map[int64]int // the number of admitted, unfinished requests, by token
-	recorded int64         // the token that the store has as in flight, or 0
+	recorded int64         // the token that is saved on disk as possibly in flight, or 0
 
 	blockedSince time.Time       // when a larger token began to wait for inFlight, or zero
 	superseded   context.Context // cancelled when a larger token begins to wait
 	supersede    context.CancelFunc
-	aborted      context.Context // cancelled when the wait has lasted as long as a quarantine
+	aborted      context.Context // cancelled when a larger token has waited for the duration Set.quarantine
 	abort        context.CancelFunc
 
 	quarantined   int64 // the largest token with an unknown outcome
@@ -114,11 +116,12 @@ func (s *Set) Check(t fence.Token) error {
 	return err
 }
 
-// futileWait is how long a seal waits at most if it cannot succeed within its timeout. The seal fails early, so that
-// its caller learns why before it gives up.
+// futileWait limits the wait of a seal that is certain to time out, because larger tokens are blocked for longer than
+// its timeout. Such a seal fails early, so that its caller gets the reason before it gives up.
 const futileWait = 10 * time.Second
 
-// Seal is Enter without a request to forward, and with a timeout of its own.
+// Seal raises the mark to t, and waits up to timeout for older requests to finish. Unlike Enter, it admits no request.
+// Its errors are those of Enter.
 func (s *Set) Seal(ctx context.Context, t fence.Token, timeout time.Duration) error {
 	g, unlock := s.lock(t.Resource)
 	defer unlock()
@@ -130,7 +133,8 @@ func (s *Set) Seal(ctx context.Context, t fence.Token, timeout time.Duration) er
 
 // Finish ends a request. Its outcome is known if the service has responded completely or never received it.
 func (t Ticket) Finish(outcomeKnown bool) {
-	g, unlock := t.set.lock(t.token.Resource) // a gate is not evicted while it has requests in flight
+	// This is the gate that admitted the request, because a gate stays in memory while it has requests in flight.
+	g, unlock := t.set.lock(t.token.Resource)
 	defer unlock()
 	token := t.token.Number
 	g.inFlight[token]--
@@ -149,7 +153,8 @@ func (t Ticket) Finish(outcomeKnown bool) {
 	g.finished = make(chan struct{})
 }
 
-// admit raises the mark of a locked gate and waits for older requests. With forward, it also records t as in flight.
+// admit raises the mark of a locked gate to t, and waits up to limit for older requests. forward means that a request
+// follows, so admit also saves on disk that t is in flight.
 func (s *Set) admit(ctx context.Context, g *gate, t fence.Token, forward bool, limit time.Duration) error {
 	timeout := time.NewTimer(limit)
 	defer timeout.Stop()
@@ -161,10 +166,11 @@ func (s *Set) admit(ctx context.Context, g *gate, t fence.Token, forward bool, l
 		if err != nil {
 			return err
 		}
-		// Delay the token while an earlier proxy's requests may still run. The mark is not raised yet, or a retry would
-		// equal the mark and skip the delay.
+		// After a start, delay the token while an earlier proxy's requests may still run. Do not raise the mark yet: a
+		// token that equals the mark can skip this delay, so a retry would get through.
 		if left := time.Until(s.delayEnd); left > 0 && (t.Number > g.mark.Number || s.delayAll) {
-			g.block() // the start delay counts toward the time after which a hung older request is aborted
+			// Start the timer after which older requests in flight are aborted, so that this delay counts toward it.
+			g.block()
 			const cause = "the proxy has just started, and an earlier proxy's requests may still run"
 			if err := s.sleep(ctx, g, left, timeout.C, s.delayEnd, cause); err != nil {
 				return err
@@ -185,8 +191,8 @@ func (s *Set) admit(ctx context.Context, g *gate, t fence.Token, forward bool, l
 	}
 }
 
-// wait unlocks the gate until an older request may have finished. It aborts the requests in flight once they have
-// blocked larger tokens for as long as a quarantine.
+// wait unlocks g until an older request may have finished. If the requests in flight have kept larger tokens waiting
+// for the duration s.quarantine, it aborts them.
 func (s *Set) wait(ctx context.Context, g *gate, timeout <-chan time.Time) error {
 	next := time.Until(g.quarantineEnd)
 	cause := "the resource is in quarantine because the outcome of an older write is unknown"

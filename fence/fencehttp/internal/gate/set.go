@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// idleTime is how long a gate stays recorded as in flight after its last request. A busy resource therefore
-	// needs one fsync, and not one for each write.
+	// idleTime is how long a resource stays listed on disk as having requests in flight after its last request. A
+	// series of writes with one token therefore needs one fsync, and not one for each write.
 	idleTime = time.Second
 	// evictBatch is the most gates that are evicted in one commit.
 	evictBatch = 1000
@@ -36,8 +36,9 @@ type Set struct {
 	closeErr error
 }
 
-// NewSet quarantines the requests that were in flight when the store was last used. drainTimeout limits how long a
-// request waits for older requests. Timeouts and quarantines are reported to limits.
+// NewSet returns the gates for the marks in st. A request that was in flight when st was last used has an unknown
+// outcome, so larger tokens for its resource wait for the duration quarantine. drainTimeout limits how long a request
+// waits for older requests. Timeouts and quarantines are reported to limits.
 func NewSet(st *store.Store, drainTimeout, quarantine time.Duration, limits *overload.Limiter) (*Set, error) {
 	s := &Set{store: st, limits: limits, drainTimeout: drainTimeout, quarantine: quarantine, gates: map[string]*gate{}}
 	limits.Declare(limitDrain, limitAbort, limitQuarantine)
@@ -59,7 +60,9 @@ func NewSet(st *store.Store, drainTimeout, quarantine time.Duration, limits *ove
 				s.closeErr = s.evict(0)
 				return
 			case <-tick:
-				_ = s.evict(idleTime) // after a failure the gates stay recorded, which is safe, until the next tick
+				// Ignore a failure, because the next tick tries again. Until then, idle resources stay listed on disk
+				// as in flight, which is safe.
+				_ = s.evict(idleTime)
 			}
 		}
 	})
@@ -144,8 +147,8 @@ func (s *Set) effective(m fence.Mark) fence.Mark {
 	return m
 }
 
-// evict frees the gates that have been unused for the duration idle. It clears a gate's record of requests in flight in
-// the store or, if the gate has no such record, drops the gate from memory.
+// evict frees the gates that have been unused for the duration idle, in two steps. If a gate's resource is still listed
+// on disk as in flight, evict clears that. Otherwise it drops the gate from memory.
 func (s *Set) evict(idle time.Duration) error {
 	now := time.Now()
 	isIdle := func(g *gate) bool {
@@ -155,7 +158,9 @@ func (s *Set) evict(idle time.Duration) error {
 	s.mu.Lock()
 	for resource, g := range s.gates {
 		switch {
-		case g.refs > 0 || !isIdle(g): // without references, g needs no lock
+		case g.refs > 0 || !isIdle(g):
+			// The gate is in use, so keep it. isIdle may read g without its lock, because it runs only if nobody refers
+			// to g.
 		case g.recorded == 0:
 			delete(s.gates, resource)
 		default:
@@ -172,7 +177,8 @@ func (s *Set) evict(idle time.Duration) error {
 	return nil
 }
 
-// clearRecords clears the in-flight records of those candidates that are still idle, in one commit.
+// clearRecords saves on disk, in one commit, that the resources in candidates have no requests in flight. It skips the
+// resources that are no longer idle.
 func (s *Set) clearRecords(candidates []string, isIdle func(*gate) bool) error {
 	var resources []string
 	var gates []*gate

@@ -24,7 +24,7 @@ func (all Rules) OwnsSubtree(resource, path string) bool {
 		if !r.Exempt() && (varies || r.expand(values) != resource) {
 			return false
 		}
-		if every && r.methods == nil { // no write reaches a later rule
+		if every && r.methods == nil { // this rule matches all writes below path, so later rules never apply
 			return true
 		}
 		deletable = deletable || every && r.hasMethod(http.MethodDelete)

@@ -22,9 +22,12 @@ var (
 const (
 	versionKey = "version"
 	leastKey   = "least"
-	stopKey    = "stopped" // the Unix time in milliseconds, and the rules; a state from before v0.13.0 lacks it
-	// runningKey exists while the service may be running a request. Its record has the Unix time in milliseconds until
-	// which such a request may have passed under other rules, and the rules. A state from before v0.14.0 lacks the key.
+	// stopKey exists after an orderly stop. It holds the Unix time of the stop in milliseconds, and the proxy's rules.
+	// Releases before v0.13.0 do not write it.
+	stopKey = "stopped"
+	// runningKey exists while the service may be running a forwarded request. It holds the proxy's rules, and a Unix
+	// time in milliseconds. Until that time, the service may also be running requests that an earlier proxy forwarded
+	// under different rules. Releases before v0.14.0 do not write it.
 	runningKey  = "running"
 	resetPrefix = "reset/" // followed by a counter
 )

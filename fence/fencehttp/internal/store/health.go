@@ -72,6 +72,6 @@ func (s *Store) checkRoom() error {
 	if err != nil {
 		return err
 	}
-	_, err = io.CopyN(f, rand.Reader, probeSize) // zeros could be compressed
+	_, err = io.CopyN(f, rand.Reader, probeSize) // random, because a file system could compress zeros to nothing
 	return cmp.Or(err, f.Sync(), f.Close(), os.Remove(path))
 }

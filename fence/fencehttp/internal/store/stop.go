@@ -14,24 +14,25 @@ func (s *Store) IsNew() bool { return s.created }
 type LastRun struct {
 	// Stopped is when the last proxy called RecordStop. Without such a record, it is a time in the distant past.
 	Stopped time.Time
-	// Unsettled reports whether the service may still be running earlier proxies' requests, and OtherRules whether those
-	// requests passed under other rules than the starting proxy's.
+	// Unsettled reports whether the service may still be running requests that earlier proxies have forwarded.
+	// OtherRules reports whether those proxies had different rules from the proxy that is starting.
 	Unsettled, OtherRules bool
 }
 
-// Start records that a proxy is about to forward requests under these rules. Earlier proxies' requests will have
-// finished by settledAt.
+// Start saves that a proxy is about to forward requests under these rules, and returns what the state says about
+// earlier proxies. settledAt is the time by which the requests of earlier proxies will have finished.
 //
-// It removes the record of RecordStop, so that neither a crash nor a later backup leaves that record behind. A record
-// that is corrupt or cannot be removed counts as absent.
+// Start deletes the time that RecordStop has saved. Otherwise the state after a crash, or in a backup of the running
+// proxy, would look like an orderly stop. If that time is corrupt or cannot be deleted, Start reports no orderly stop.
 func (s *Store) Start(rules string, settledAt time.Time) (last LastRun) {
 	var stopped int64
-	_ = s.db.View(func(tx *bolt.Tx) error { // separate from the update, which fails on a full disk
+	// Read in a transaction of its own, so that the result is available even if the update below fails on a full disk.
+	_ = s.db.View(func(tx *bolt.Tx) error {
 		var stoppedWith string
 		stopped, stoppedWith, _ = get(tx.Bucket(settingsBucket), stopKey)
 		mixedUntil, earlier, err := get(tx.Bucket(settingsBucket), runningKey)
 		if inFlight, _ := tx.Bucket(inFlightBucket).Cursor().First(); earlier == "" && inFlight != nil {
-			earlier = stoppedWith // v0.13.0 records its rules only under stopKey
+			earlier = stoppedWith // v0.13.0 wrote no runningKey, so take its rules from stopKey
 		}
 		last.Unsettled = earlier != "" || err != nil
 		last.OtherRules = last.Unsettled && (earlier != rules || time.Now().UnixMilli() < mixedUntil)
