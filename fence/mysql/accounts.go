@@ -85,8 +85,9 @@ func grantees(ctx context.Context, q sqlrows.Querier, procedure string) ([]strin
 // writePrivileges allow changing rows.
 var writePrivileges = []string{"INSERT", "UPDATE", "DELETE"}
 
-// writersOf returns the named writers or, if there are none, all accounts that may write to the table. A cooperative
-// guard has only named writers.
+// writersOf returns the accounts that an installation lets present tokens. These are the accounts in named or, if that
+// is empty, all accounts that may write to the table. A cooperative guard has no table, so it gets only the accounts in
+// named.
 func writersOf(ctx context.Context, q sqlrows.Querier, t table, named []string) (writers []string, err error) {
 	if len(named) > 0 || t.isCooperative() {
 		return named, nil
@@ -218,7 +219,8 @@ func (v *inspection) accounts() error {
 	return nil
 }
 
-// access lists who can write the guarded tables and with which privileges, for comparison with the checked paths.
+// access lists who can write to the guarded tables, and with which privileges. The conformance report shows this list,
+// so that users can spot writers whose write paths were not tested.
 func access(ctx context.Context, q sqlrows.Querier) (all []conform.Access, err error) {
 	admins, err := administrators(ctx, q)
 	if err != nil {

@@ -10,15 +10,15 @@ import (
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 )
 
-// openClaim is an open transaction that has made its claims visible to other sessions through named locks; see
-// sql/announce.sql.
+// openClaim is an open transaction that has presented a token. Other sessions can find it, and the resources of its
+// tokens, through the named locks (GET_LOCK) that it holds; see sql/announce.sql.
 type openClaim struct {
 	slot    string // the named lock by which the session owns its row of fence.slots
 	session int64
 }
 
-// openClaims lists the open transactions that have made their claims visible. It briefly locks rows of fence.slots to
-// test them, so it must run outside a transaction, which would keep those locks.
+// openClaims lists the open transactions that have presented a token and have published that in the table fence.slots.
+// It briefly locks rows of that table to test them, so it must run outside a transaction, which would keep those locks.
 func openClaims(ctx context.Context, conn *sql.Conn) (open []openClaim, err error) {
 	owned, err := sqlrows.Texts(ctx, conn,
 		"SELECT slot FROM fence.slots WHERE IS_USED_LOCK(CONCAT('fence', LPAD(slot, 4, '0'))) IS NOT NULL")
@@ -47,7 +47,8 @@ func openClaims(ctx context.Context, conn *sql.Conn) (open []openClaim, err erro
 	return open, nil
 }
 
-// lowestResource returns the claimed resource with the lowest mark, or "". It also reads uncommitted marks.
+// lowestResource returns the resource with the lowest mark among those whose tokens the transaction has presented, or
+// "". It includes marks that the transaction has not committed yet.
 func (c openClaim) lowestResource(ctx context.Context, conn *sql.Conn) (string, error) {
 	tx, err := conn.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadUncommitted, ReadOnly: true})
 	if err != nil {
@@ -63,20 +64,25 @@ func (c openClaim) lowestResource(ctx context.Context, conn *sql.Conn) (string, 
 	return names[0], nil
 }
 
-// blockers lists the transactions that have outlasted the grace period and have an announced claim or keep another
-// transaction waiting for a mark, and all prepared transactions. While eviction is off no claim is announced, so
-// blockers lists every such long transaction that has locked rows. With an error, it returns what it has found so far.
+// blockers lists the transactions that can keep a newer token waiting:
+//
+//   - transactions that are older than graceSeconds and have presented a token, or hold a mark that another transaction
+//     is waiting for;
+//   - all prepared (XA) transactions.
+//
+// While eviction is off, the guard does not publish who has presented a token, so blockers lists every transaction of
+// that age that has locked rows. With an error, it returns what it has found so far.
 func blockers(ctx context.Context, conn *sql.Conn) (all []fence.Blocker, err error) {
 	claims, err := openClaims(ctx, conn)
-	if ignore(err, errNoTable) != nil { // the table is missing before version 3
+	if ignore(err, errNoTable) != nil { // a guard before version 3 has no table fence.slots
 		return nil, err
 	}
 	dialect, err := dialectOf(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
-	// Also look for transactions that block a wait for a mark. Those that publish no claim, such as maintenance, can be
-	// found only in this way.
+	// Also find the transactions that hold a mark's lock while another transaction waits for it. That is the only way
+	// to find a blocker that has presented no token, such as a transaction in maintenance.
 	waitedFor, err := sqlrows.Texts(ctx, conn, dialect(`
 		/*M! SELECT t.trx_mysql_thread_id FROM information_schema.INNODB_LOCK_WAITS w
 		  JOIN information_schema.INNODB_LOCKS l ON l.lock_id = w.requested_lock_id

@@ -1,7 +1,8 @@
 package mysql
 
-// checksumChanges holds the shared objects that each version has added or changed. An empty checksum removes one. An
-// entry that names no server is for both. TestRoutinesMatchTheirVersion prints the entries of a new version.
+// checksumChanges has, for each version of the guard, the checksums of the procedures and triggers in the database
+// fence that the version has added or changed. An empty checksum means that the object was removed. A key without "on
+// MariaDB" or "on MySQL" applies to both servers. TestRoutinesMatchTheirVersion prints the entries for a new version.
 var checksumChanges = map[int]map[string]string{
 	1: {
 		"PROCEDURE admit":                          "e92db1ca0240a066eccd15ba60d890f4abe35e6c1052f2b55696913222c53be4",
@@ -58,7 +59,8 @@ var checksumChanges = map[int]map[string]string{
 	},
 }
 
-// firstWatch has the checksums of the check for lost triggers that v0.17.0 installs, by server.
+// firstWatch has, for each server, the checksums of the procedure and triggers with which v0.17.0 detected that a
+// guarded table had lost its triggers.
 var firstWatch = map[string]map[string]string{
 	"MariaDB": {
 		"PROCEDURE check_triggers": "1c9f83760a57be51590059a3a9b28251390efbf7d937a6ced1fd611751e62851",

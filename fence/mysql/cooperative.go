@@ -13,9 +13,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// cooperativeName is the table name under which fence.protected and fence.no_evict list a database's cooperative guard.
-// Releases that do not know the name take it for a guarded table, and so refuse to drop the marks, or to reset or prune
-// them from another database.
+// cooperativeName is the made-up table name under which fence.protected and fence.no_evict list a database's
+// cooperative guard. Older releases take that entry for a guarded table, which protects its marks: they refuse to drop
+// them, or to reset or prune them from another database.
 const cooperativeName = "(cooperative)"
 
 func (t table) isCooperative() bool { return t.name == cooperativeName }
@@ -36,8 +36,9 @@ func findCooperative(ctx context.Context, q sqlrows.Querier) (table, error) {
 	return table{database, cooperativeName}, err
 }
 
-// registerCooperative returns the statements that record a cooperative guard in the current database. Recreating the
-// procedure drops its grants, so they are restored at once, before a later statement can fail.
+// registerCooperative returns the statements that record a cooperative guard in the current database. They recreate the
+// procedure fence.is_cooperative, which drops its grants. The grants follow immediately, so that writers keep them even
+// if a later statement fails.
 func registerCooperative() []statement {
 	return append(slices.Concat(refuseIf("'the server'", unfitServerQuery), both.parse(DefaultLockTimeout, cooperativeSQL),
 		grantToWriters("is_cooperative")),
@@ -60,7 +61,9 @@ func UninstallCooperativeAndTable(ctx context.Context, db *sql.DB, name string, 
 			return []table{cooperative}, err
 		}
 		t, err := find(ctx, conn, name)
-		return []table{t, cooperative}, err // the table is first, because only it waits for a lock
+		// Remove the table's guard first. Only that step can time out on a lock, and nothing has changed yet if it
+		// does.
+		return []table{t, cooperative}, err
 	})
 }
 
@@ -100,8 +103,8 @@ func (v *inspection) cooperative(entries []guarded) error {
 	return err
 }
 
-// unawareWriters warns of writers that cannot ask whether their database has a cooperative guard, such as those that
-// an older release has added.
+// unawareWriters warns of writer accounts that may not call fence.is_cooperative, which the Python client needs. An
+// account lacks that grant if an older release has added it, for example.
 func (v *inspection) unawareWriters() error {
 	if !v.to.Cooperative {
 		return nil

@@ -30,9 +30,9 @@ func scopeOf(database string) string {
 
 func (t table) within(scope string) bool { return scope == "" || t.schema == scope }
 
-// withoutDropped returns the entries without those whose database is gone, or whose table is gone from a database other
-// than the inspected one. It adds a note for each omitted entry. Such entries say nothing about the guard of the tables
-// that remain.
+// withoutDropped filters the guard's list of tables. It omits the entries whose database has been dropped, and the
+// dropped tables of databases other than the inspected one, and adds an informational finding for each. Such leftovers
+// must not lower the enforcement level of the tables that remain.
 func (v *inspection) withoutDropped(entries []guarded) (remaining []guarded, err error) {
 	for _, g := range entries {
 		var dropped bool
@@ -109,7 +109,8 @@ func readMarkUsers(ctx context.Context, q sqlrows.Querier) (u markUsers, err err
 	if err != nil {
 		return u, err
 	}
-	// A table that was copied with its triggers is not registered, so its expression is unknown.
+	// Also find the tables that were copied together with their guard's triggers. They use marks too, but
+	// fence.protected does not list them, so their resource expression is unknown and is left empty.
 	copies, err := sqlrows.Collect(ctx, q, fields, `SELECT DISTINCT EVENT_OBJECT_SCHEMA, EVENT_OBJECT_TABLE, ''
 		  FROM information_schema.TRIGGERS WHERE DEFINER = ? AND TRIGGER_SCHEMA <> 'fence' AND NOT EXISTS (
 			SELECT 1 FROM fence.protected WHERE table_schema = EVENT_OBJECT_SCHEMA AND table_name = EVENT_OBJECT_TABLE)`,

@@ -47,7 +47,7 @@ func evict(ctx context.Context, conn *sql.Conn, resource string, to lease.Token)
 	resources := []string{resource}
 	if resource == "" {
 		if resources, err = claimedResources(ctx, conn); err != nil {
-			return false, ignore(err, errNoTable) // the table is missing before version 3
+			return false, ignore(err, errNoTable) // a guard before version 3 has no table fence.slots, and cannot evict
 		}
 	}
 	for _, name := range resources {
@@ -61,8 +61,9 @@ func evict(ctx context.Context, conn *sql.Conn, resource string, to lease.Token)
 	return evicted, nil
 }
 
-// claimedResources returns the resource with the lowest token of each open transaction. Evicting on those resources
-// finds every session that has a token below a given token.
+// claimedResources returns one resource for each open transaction that has presented tokens: the resource with its
+// lowest token. That is enough to evict every session below a given token, because a session with any such token also
+// has it on that resource.
 func claimedResources(ctx context.Context, conn *sql.Conn) (all []string, err error) {
 	open, err := openClaims(ctx, conn)
 	if err != nil {
@@ -133,7 +134,8 @@ func isGalera(ctx context.Context, q sqlrows.Querier) (bool, error) {
 	return len(rows) > 0, err
 }
 
-// noEvictTables lists the tables that turn eviction off. It begins with "" if an upgrade has left eviction off.
+// noEvictTables lists the tables that were installed with --no-evict. The list begins with "" if eviction is off
+// because the guard was upgraded from a release without eviction.
 func noEvictTables(ctx context.Context, q sqlrows.Querier) ([]string, error) {
 	return sqlrows.Texts(ctx, q,
 		"SELECT IF(table_name = '', '', CONCAT(table_schema, '.', table_name)) FROM fence.no_evict ORDER BY 1")

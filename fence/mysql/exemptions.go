@@ -19,13 +19,14 @@ type Exemptions fence.Exemptions
 
 func (e Exemptions) describe() []string { return sqlguard.Describe(fence.Exemptions(e), "") }
 
-// guardedColumns returns the listed columns and the columns of the resource name, as a list of quoted names. The list
-// is empty if all columns are guarded.
+// guardedColumns returns the columns whose update needs a token, quoted and separated by commas: those of --columns,
+// and those that the resource expression reads. It returns "" without --columns, when all columns are guarded.
 func (g guarded) guardedColumns() string {
 	if len(g.Columns) == 0 {
 		return ""
 	}
-	_, columns, _ := bind(g.resource, "NEW") // g.triggers reports an invalid expression
+	// Ignore the error for an invalid expression, because the method triggers returns it during the same installation.
+	_, columns, _ := bind(g.resource, "NEW")
 	columns = append(columns, g.Columns...)
 	for i, c := range columns {
 		columns[i] = quote(c)
@@ -38,8 +39,9 @@ func (g guarded) selectColumns() string {
 	return "SELECT " + cmp.Or(g.guardedColumns(), "1") + " FROM " + g.qualify(g.name) + notAView + " LIMIT 0"
 }
 
-// maintainedBy names the procedure on which the maintainers have EXECUTE, or is empty if there are none.
-// The name depends only on the maintainers, because Plan does not know the table's database.
+// maintainedBy returns the name of the stored procedure that represents this list of maintainers, or "" if there are
+// none. The guard treats an account as a maintainer if it has EXECUTE on that procedure. The name is a hash of the
+// maintainers alone. It cannot include the table's database, which is unknown when Plan generates a script.
 func (e Exemptions) maintainedBy() string {
 	if len(e.Maintainers) == 0 {
 		return ""
@@ -58,7 +60,8 @@ BEGIN
 END`, account(owner), e.maintainedBy()))
 }
 
-// dropUnusedMaintainers drops the procedures that no table names, and with them their grants.
+// dropUnusedMaintainers drops the procedures fence.maintain_* that no table's entry in fence.exemptions refers to. Each
+// represents a list of maintainers, who lose their grant with it.
 func dropUnusedMaintainers(ctx context.Context, conn *sql.Conn) error {
 	names, err := sqlrows.Texts(ctx, conn, `SELECT ROUTINE_NAME FROM information_schema.ROUTINES
 		WHERE ROUTINE_SCHEMA = 'fence' AND LEFT(ROUTINE_NAME, 9) = 'maintain_'

@@ -44,7 +44,8 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 		if err := earlier.Apply((*fence.TableOptions)(&o)); err != nil {
 			return err
 		}
-		// Configure the session again, because Apply may have restored the earlier lock timeout.
+		// Configure the session again, because Apply may have replaced o.LockTimeout with the earlier installation's
+		// value.
 		if err := run(ctx, conn, settings(o.LockTimeout)...); err != nil {
 			return err
 		}
@@ -173,7 +174,8 @@ func installable(ctx context.Context, conn *sql.Conn) error {
 	return nil
 }
 
-// install creates the guard of g. It returns the tables from which it has dropped triggers whose names g needs.
+// install creates the guard of g. If a renamed table still has triggers with the names that g needs, install drops
+// those triggers, and returns that table in replaced.
 func (g guarded) install(ctx context.Context, conn *sql.Conn, o InstallOptions) (replaced []table, err error) {
 	writers, err := writersOf(ctx, conn, g.table, o.Writers)
 	if err != nil {
@@ -233,7 +235,9 @@ func apply(ctx context.Context, conn *sql.Conn, statements []statement) error {
 		switch n := errorNumber(err); {
 		case s.option != "" && n > 0 && n != errLockTimeout:
 			return lease.BadRequest(s.option, "%s: %v", s.requirement, err)
-		case s.standIn != nil && n > 0 && explain(err) == err: // a trigger failed, and not for a lock or a privilege
+		case s.standIn != nil && n > 0 && explain(err) == err:
+			// Creating a trigger has failed, for a reason other than a lock or a privilege. The cause is then the
+			// user's resource expression, which the trigger contains.
 			return lease.BadRequest("resource", "must have types only in CAST(), and no unknown columns: %v", err)
 		case err != nil:
 			return err
@@ -242,8 +246,9 @@ func apply(ctx context.Context, conn *sql.Conn, statements []statement) error {
 	return nil
 }
 
-// reusableObjects returns the existing procedures and triggers. It omits the table's triggers if they must be
-// recreated, to fire last or to finish an interrupted installation.
+// reusableObjects returns the guard's existing procedures and triggers, which an installation need not recreate if they
+// are unchanged. It omits the table's triggers in two cases, to force their recreation: another trigger fires after
+// them, or an earlier installation was interrupted.
 func (t table) reusableObjects(ctx context.Context, q sqlrows.Querier) ([]object, error) {
 	shared, err := objects(ctx, q, "fence")
 	if err != nil {

@@ -10,9 +10,11 @@ import (
 )
 
 // This file handles a swap, in which a guarded table is renamed and another table takes its name. Triggers follow a
-// renamed table, and keep their names. So after a swap, the replaced table has the triggers whose names the new table
-// needs. Only Install can drop them: MySQL cannot prepare DROP TRIGGER, so a script can name no trigger that it has
-// looked up, and drop none on a condition.
+// renamed table, and keep their names. So after a swap, the old table has triggers with the names that the new table
+// needs.
+//
+// Install drops those triggers, whereas a script from Plan can only refuse to run. MySQL does not allow DROP TRIGGER in
+// a prepared statement, so a script cannot drop a trigger conditionally, or by a name that it has looked up.
 
 // dropMovedTriggers drops the triggers that were installed under t's name, but have followed a renamed table. It
 // returns the tables that had them.
@@ -51,17 +53,19 @@ func (t table) isOwnTrigger() string {
 	return "CAST(TRIGGER_NAME AS BINARY) IN (" + strings.Join(names, ", ") + ")"
 }
 
-// replacedRefusal returns statements that fail an installation's script if the triggers named after t are still on a
-// table that t has replaced.
+// replacedRefusal returns statements that make an installation script fail if t has taken the name of a guarded table
+// that was renamed. That table still has triggers with the names that t needs.
 func (t table) replacedRefusal() []statement {
 	why := "SELECT (SELECT CONCAT('fence refused: table was replaced; first run highwater fence uninstall --table ', " +
 		"TRIGGER_SCHEMA, '.', " + literal(t.name) + ")" + t.movedTriggers() + " LIMIT 1) INTO @fence_why"
 	return append([]statement{{sql: why}}, refuseIfWhy...)
 }
 
-// renamedRefusal returns statements that fail an uninstallation's script if t was renamed, and so would keep the
-// triggers of its earlier name. They pass if the triggers named after t have moved to another table: the tables have
-// then exchanged their names, and each needs such a script.
+// renamedRefusal returns statements that make an uninstallation script fail if t was guarded under an earlier name. The
+// script drops triggers by name, so it would miss the triggers that are named after the earlier name.
+//
+// The statements allow two tables that have exchanged their names. Each table then has the triggers named after the
+// other, and running the scripts for both removes them all.
 func (t table) renamedRefusal() []statement {
 	why := "SELECT (SELECT 'fence refused: table was renamed; uninstall it under its earlier name, which highwater fence status lists'" +
 		"\n  FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = " + t.schemaSQL() + " AND EVENT_OBJECT_TABLE = " + literal(t.name) +

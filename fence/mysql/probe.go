@@ -37,12 +37,14 @@ type core = sqlprobe.Core
 // another conformance check is running on the server.
 func Probe(ctx context.Context, config *driver.Config) (*Prober, error) {
 	config = config.Clone()
-	config.MultiStatements = true // for the path of several statements at once
+	config.MultiStatements = true // one of the tested write paths sends several statements in one query
 	config.Params = maps.Clone(config.Params)
 	if config.Params == nil {
 		config.Params = map[string]string{}
 	}
-	config.Params["autocommit"] = "1" // otherwise a SET would end a claim
+	// Turn autocommit on. With it off, MariaDB's guard takes any SET statement for the end of the transaction, and
+	// forgets the presented tokens.
+	config.Params["autocommit"] = "1"
 	config.Params["sql_safe_updates"] = "0"
 	connector, err := driver.NewConnector(config)
 	if err != nil {
@@ -126,7 +128,7 @@ func (p *Prober) create(ctx context.Context) error {
 	if err := p.lock(ctx); err != nil {
 		return err
 	}
-	if err := p.drop(ctx, conn); err != nil { // drop what a killed check has left
+	if err := p.drop(ctx, conn); err != nil { // remove the leftovers of a conformance check that was killed
 		return err
 	}
 	if err := run(ctx, conn, strings.Split(strings.TrimSuffix(strings.TrimSpace(probeSQL), ";"),
@@ -139,7 +141,9 @@ func (p *Prober) create(ctx context.Context) error {
 		return explain(err)
 	}
 	if cooperative, tables := installations(registered, p.database); cooperative && !tables {
-		return nil // under a cooperative guard alone, the scratch table gets no triggers either
+		// The database has only a cooperative guard, so leave the scratch table without triggers, like the
+		// application's tables.
+		return nil
 	}
 	if err := guardScratch(ctx, conn, guarded{table: probed, resource: "resource"}); err != nil {
 		return err
@@ -241,7 +245,8 @@ func (tx probeTx) Commit(context.Context) error {
 // Evicts reports whether eviction is on.
 func (p *Prober) Evicts(ctx context.Context) (bool, error) {
 	off, err := sqlrows.Texts(ctx, p.db, "SELECT 1 FROM fence.no_evict")
-	return err == nil && len(off) == 0, explain(ignore(err, errNoTable)) // the table is missing before version 3
+	// A guard before version 3 has no table fence.no_evict, and cannot evict.
+	return err == nil && len(off) == 0, explain(ignore(err, errNoTable))
 }
 
 // Mark returns the mark of a resource, or the minimum mark if it has none.

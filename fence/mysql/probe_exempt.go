@@ -10,7 +10,8 @@ import (
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 )
 
-// exempt is the check's table with exemptions. Its maintainer gets no grant: the check runs as an administrator.
+// exempt is the scratch table on which the conformance check tests exemptions. Its maintainer, fence_verify, is never
+// granted anything, because the check runs as an administrator.
 var exempt = guarded{
 	table:    table{"fence_verify", "exempt"},
 	resource: "resource",
@@ -54,7 +55,8 @@ func (p *Prober) ExemptTable(ctx context.Context) (*conform.ExemptTable, error) 
 	}), nil
 }
 
-// dropExempt unguards the table exempt, and removes the check's entries from the maintenance log.
+// dropExempt removes the guard from the scratch table fence_verify.exempt, and deletes the entries that the conformance
+// check has added to the maintenance log.
 func dropExempt(ctx context.Context, conn *sql.Conn) error {
 	ids, err := sqlrows.Texts(ctx, conn, "SELECT id FROM fence.maintenance_log WHERE table_schema = ? AND reason = ?",
 		exempt.schema, conform.ProbeResource)

@@ -89,8 +89,9 @@ func (p pruner) Transact(ctx context.Context, do func(prune.Tx) error) error {
 
 type pruneTx struct{ *sql.Tx }
 
-// RaiseFloor implements [prune.Tx]. It locks marks before the settings, as fence.admit does. INSERT IGNORE also locks a
-// mark that exists, so no other prune removes it before the minimum mark has been raised.
+// RaiseFloor implements [prune.Tx]. It locks the marks before the row of fence.settings, because writers use that order
+// (in fence.admit). Its INSERT IGNORE also locks the marks that already exist, so a concurrent prune cannot remove them
+// before the minimum mark has been raised.
 func (tx pruneTx) RaiseFloor(ctx context.Context, from, to lease.Token, keep []string) error {
 	for batch := range slices.Chunk(keep, prune.BatchSize) {
 		rows, args := sqlrows.List(fmt.Sprintf("(?, %d, USER())", max(from, 1)), batch)
@@ -121,7 +122,8 @@ func (tx pruneTx) Remove(ctx context.Context, floor lease.Token, names []string)
 	if err != nil || len(names) == 0 {
 		return 0, err
 	}
-	// Turn the marks into placeholders (xa = -1) first, because the table's trigger lets no other rows be deleted.
+	// Set xa = -1 first, which labels the rows as placeholders instead of real marks. The trigger on fence.high_water
+	// rejects the deletion of any other row.
 	if _, err := tx.ExecContext(ctx, "UPDATE "+marksOf(names)+" SET xa = -1"); err != nil {
 		return 0, err
 	}

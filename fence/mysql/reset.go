@@ -87,5 +87,5 @@ func recentResets(ctx context.Context, q sqlrows.Querier) (all []fence.ResetReco
 		return []any{(*sqlrows.UnixMicro)(&r.At), &r.By, &r.Authority, &r.To, &r.Marks, &r.Highest}
 	}, `SELECT CAST(UNIX_TIMESTAMP(at) * 1000000 AS SIGNED), role, authority, token, marks,
 		highest FROM fence.resets ORDER BY id DESC LIMIT 20`)
-	return all, ignore(err, errNoTable) // the table is missing before version 3
+	return all, ignore(err, errNoTable) // a guard before version 3 has no table fence.resets
 }

@@ -13,8 +13,11 @@ import (
 	"github.com/highwater/highwater/internal/hint"
 )
 
-// version identifies the guard's SQL. Version 2 added exemptions, and version 3 eviction and resets. Version 4
-// spares committing sessions, and takes no named locks unless it evicts.
+// version identifies the guard's SQL:
+//
+//   - Version 2 added exemptions.
+//   - Version 3 added eviction and resets.
+//   - Version 4 does not evict a session that is committing, and takes no named locks while eviction is off.
 const version = 4
 
 // sqlMode is the sql_mode of the guard's procedures and triggers, spelled as the server reports it.
@@ -103,7 +106,8 @@ func dialectOf(ctx context.Context, q sqlrows.Querier) (dialect, error) {
 	return mySQL, err
 }
 
-// schema returns the statements that create the shared objects.
+// schema returns the statements that create the tables, procedures and triggers of the database fence, which all
+// guarded tables share.
 func (d dialect) schema(lockTimeout time.Duration) []statement {
 	return d.parse(lockTimeout, tablesSQL, announceSQL, claimsSQL, evictionSQL, rowsSQL, exemptionsSQL, watchedSQL)
 }

@@ -56,9 +56,12 @@ func change(ctx context.Context, db *sql.DB, lockTimeout time.Duration, do func(
 	})
 }
 
-// transact runs do in a transaction, up to 10 times if it deadlocks with writers that claim several resources.
+// transact runs do in a transaction. It makes up to 10 attempts, because it can deadlock with writers that lock several
+// marks.
 //
-// READ COMMITTED would skip uncommitted marks. A prepared transaction's mark could then commit below a new minimum.
+// It uses REPEATABLE READ, in which an UPDATE of all marks waits for the marks that other transactions have not
+// committed. READ COMMITTED would skip them, and a prepared (XA) transaction could then commit a mark below the new
+// minimum mark.
 func transact(ctx context.Context, conn *sql.Conn, do func(*sql.Tx) error) error {
 	for n := 1; ; n++ {
 		tx, err := conn.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelRepeatableRead})

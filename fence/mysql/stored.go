@@ -40,7 +40,9 @@ func (o InstallOptions) stored(ctx context.Context, conn *sql.Conn) (s sqlguard.
 		return s, err
 	}
 	i := slices.IndexFunc(entries, func(g guarded) bool { return g.table == t })
-	if i < 0 { // a renamed table has the triggers of its old name
+	// The table may have been guarded under an earlier name. Find that entry by the table's triggers, which keep their
+	// names when it is renamed.
+	if i < 0 {
 		i = slices.IndexFunc(entries, func(g guarded) bool {
 			return g.schema == t.schema && slices.ContainsFunc(triggers, g.ownsTrigger)
 		})
@@ -59,7 +61,8 @@ func (o InstallOptions) stored(ctx context.Context, conn *sql.Conn) (s sqlguard.
 	return s, ignore(err, errNoTable)
 }
 
-// refusals returns the statements that fail if a script would reset an option of keep.
+// refusals returns the statements that make an installation script fail if one of the options in keep is stored with a
+// value other than its default. The script would otherwise reset that option.
 func (t table) refusals(keep fence.Keep) []statement {
 	schema, entry := t.schemaSQL(), t.entrySQL()
 	exempts := func(field string) string {
@@ -79,7 +82,9 @@ func (t table) refusals(keep fence.Keep) []statement {
 		fence.KeepMode: fmt.Sprintf("SELECT 1 FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %s "+
 			"AND EVENT_OBJECT_TABLE = %s AND INSTR(ACTION_STATEMENT, %s)", schema, literal(t.name), literal("CALL "+reportRow)),
 	})
-	check("prefixes", map[fence.Keep]string{ // finds report mode even if the table has lost its triggers
+	// Also detect report mode from the guard's lists, which works even if the table has lost its triggers: such a table
+	// is in fence.prefixes, but not in fence.watched.
+	check("prefixes", map[fence.Keep]string{
 		fence.KeepMode: "SELECT 1 FROM fence.prefixes JOIN fence.protected USING (table_schema, table_name)" + entry +
 			" AND NOT EXISTS (SELECT 1 FROM fence.watched" + entry + ")",
 	})

@@ -111,7 +111,8 @@ func unfit(ctx context.Context, q sqlrows.Querier, g guarded) (string, error) {
 	return why.String, err
 }
 
-// unfitServerCases are the cases of sql/unfit.sql that apply to a cooperative guard too.
+// unfitServerCases are the WHEN clauses that detect a server on which no guard can work. sql/unfit.sql uses them for a
+// table, and the installation of a cooperative guard uses them alone.
 const unfitServerCases = `/*!80000 WHEN 4 > (SELECT COUNT(*) FROM performance_schema.setup_consumers WHERE ENABLED = 'YES'
                 AND NAME IN ('global_instrumentation', 'thread_instrumentation', 'events_transactions_current'))
            + (SELECT COUNT(*) FROM performance_schema.setup_instruments WHERE ENABLED = 'YES' AND NAME = 'transaction')

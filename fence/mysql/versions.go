@@ -10,9 +10,11 @@ import (
 	"time"
 )
 
-// expected returns the procedures and triggers that the database fence has in an intact guard of the given version.
-// Only their checksums are recorded, so each object is taken from have if its checksum matches. Otherwise it is
-// returned without a body, and so differs from have.
+// expected returns the procedures and triggers that the database fence should have in the given version of the guard,
+// for comparison with the actual objects in have.
+//
+// This program has only the checksums of a version's objects, and not their text. So an object whose checksum matches
+// is copied from have. Any other object is returned without a body, which makes the comparison report it.
 func (d dialect) expected(installed int, lockTimeout time.Duration, have []object) (want []object) {
 	recorded, found := d.recordedChecksums(installed), checksums(have, lockTimeout)
 	for _, key := range slices.Sorted(maps.Keys(recorded)) {

@@ -19,7 +19,7 @@ var ErrReadOnly = hint.With(errors.New("the server is read-only, so it may be a 
 func CheckWritable(ctx context.Context, db *sql.DB) error { return writable(ctx, db) }
 
 func writable(ctx context.Context, q sqlrows.Querier) error {
-	// Newer versions of MariaDB have several levels, with names.
+	// Read the setting as text, because newer versions of MariaDB report a name, such as OFF, instead of 0 or 1.
 	values, err := sqlrows.Texts(ctx, q, "SELECT @@GLOBAL.read_only")
 	if err == nil && values[0] != "0" && values[0] != "OFF" {
 		return ErrReadOnly
