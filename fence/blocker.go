@@ -1,6 +1,7 @@
 package fence
 
-// Blocker is a transaction that has been open for longer than the grace period, and can keep a newer token waiting.
+// Blocker is a transaction that can keep a newer token waiting, and has been open for longer than the time that a guard
+// allows before it evicts a stalled holder.
 type Blocker struct {
 	// Session is the server's session id, or the name of a prepared transaction.
 	Session string `json:"session"`

@@ -32,9 +32,9 @@ var (
 type BusyError struct {
 	Resource string // empty if the wait was not for one resource
 	Cause    error  // the driver's error
-	// Own is set by InTx if another call in this process had an open transaction with the same token. A lease's
-	// transactions wait for each other until one of them commits, unless the lease was sealed. In SQLite they always wait
-	// for each other.
+	// Own means that the writer was waiting for itself: InTx sets it if another call in this process had an open
+	// transaction with the same token. Unless a lease was sealed, its transactions wait for each other until one of
+	// them commits. In SQLite they wait for each other even after a seal.
 	Own bool
 }
 
@@ -138,7 +138,8 @@ type driverError struct {
 	severity             string // in English, if the driver keeps the untranslated text
 }
 
-// guardFunction matches the signature of one of the guard's functions. The server translates the words around it.
+// guardFunction finds a call of one of the guard's SQL functions in the context of a PostgreSQL error. It matches only
+// the function's name, because the server translates the surrounding words into its own language.
 var guardFunction = regexp.MustCompile(`\bfence\.\w+\(`)
 
 // inGuard says whether the error occurred inside the guard.

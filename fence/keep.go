@@ -1,10 +1,10 @@
 package fence
 
-// Keep is a set of [TableOptions] whose values an installation of a SQL guard takes from the earlier installation.
-// Leave the fields of those options zero. Without an earlier installation they have their defaults.
+// Keep is a set of [TableOptions] that a reinstallation of a SQL guard leaves as the earlier installation stored them.
+// Leave the fields of those options zero. In a first installation, they get their defaults.
 //
-// A script from Plan cannot adapt to the database. It fails before it changes anything if one of these options is
-// stored with another value than its default.
+// A SQL script from Plan cannot adopt stored values, because it is generated without access to the database. If a kept
+// option is stored with a value other than its default, the script fails before it changes anything.
 type Keep uint
 
 // Each of these constants keeps the field of [TableOptions] that it is named after.

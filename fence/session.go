@@ -32,13 +32,14 @@ func disconnected(err error) bool {
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return false
 	}
-	var unsent interface{ SafeToRetry() bool } // pgx, on a connection that it has closed
+	// pgx returns an error with this method when it is asked to use a connection that it has closed.
+	var unsent interface{ SafeToRetry() bool }
 	return errors.Is(err, driver.ErrBadConn) || errors.Is(err, sql.ErrConnDone) || errors.Is(err, io.EOF) ||
 		errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, new(*net.OpError)) || errors.As(err, &unsent)
 }
 
-// withoutCause returns the error of ctx in place of an error that carries its cause. A cause can be any error, such as
-// another goroutine's lost connection, so it says nothing about this transaction.
+// withoutCause returns ctx.Err() if err is context.Cause(ctx) or wraps it, and otherwise returns err. The cause can be
+// any error, such as another goroutine's lost connection, and must not be mistaken for a failure of this transaction.
 func withoutCause(ctx context.Context, err error) error {
 	if ended := ctx.Err(); ended != nil && !errors.Is(err, ended) && errors.Is(err, context.Cause(ctx)) {
 		return ended
@@ -67,9 +68,9 @@ func commitError(err error) error {
 	return err
 }
 
-// diagnose returns an [*EvictedError] for e, unless it finds that the session did not end by eviction. The server
-// cannot say why it ends a session, so diagnose presents the tokens again, in a transaction that it rolls back. That is
-// impossible for a caller with a single connection.
+// diagnose returns an [*EvictedError] for the lost session e, unless it finds that the session was not evicted. The
+// server does not say why it has ended a session. So diagnose tests whether the tokens are stale, by presenting them in
+// a new transaction that it rolls back. That test is impossible if the caller has only a single connection.
 func diagnose[T Tx](ctx context.Context, tokens []Token, begin func(context.Context) (T, error), e sessionEnded) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), confirmWait)
 	defer cancel()
@@ -86,7 +87,9 @@ func diagnose[T Tx](ctx context.Context, tokens []Token, begin func(context.Cont
 	switch {
 	case errors.As(Translate(err), &stale):
 		evicted.Resource, evicted.Token, evicted.Cause = stale.Resource, stale.Token, fmt.Errorf("%w: %w", stale, e.error)
-	case err == nil && readDriverError(e.error).state != stateTerminated, // the tokens are current
+	// This was no eviction if the tokens are still current and nobody terminated the session, or if the server accepts
+	// no connections.
+	case err == nil && readDriverError(e.error).state != stateTerminated,
 		errors.As(err, &network) && network.Op == "dial", readDriverError(err).state == stateNotAccepting:
 		if e.committing {
 			return claim.InDoubt(e.error)

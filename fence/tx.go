@@ -81,7 +81,7 @@ func once[T Tx](ctx context.Context, tokens []Token, begin func(context.Context)
 	}
 	if err == nil {
 		if err = commitError(withoutCause(ctx, tx.Commit(ctx))); errors.Is(err, lease.ErrOutcomeUnknown) {
-			return afterRollback(err, abort()) // the commit may not have been sent
+			return afterRollback(err, abort()) // roll back, in case the COMMIT was never sent
 		}
 		return err
 	}
@@ -90,7 +90,8 @@ func once[T Tx](ctx context.Context, tokens []Token, begin func(context.Context)
 	case errors.Is(failed, lease.ErrOutcomeUnknown):
 		return claim.Ended(err)
 	case failed != nil && disconnected(withoutCause(ctx, err)):
-		// The session has ended. If the rollback had worked, the broken connection would be another one that fn uses.
+		// This transaction's session has ended: err is a lost connection, and the rollback failed too. After a
+		// successful rollback, err would have come from some other connection that fn uses.
 		return sessionEnded{err, false}
 	}
 	return afterRollback(err, failed)

@@ -16,12 +16,12 @@ type DB interface {
 	BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error)
 }
 
-// InTx runs fn in one transaction with every token of ctx admitted in it, and
-// commits. Retries and errors are those of [fence.InTx].
+// InTx presents every token of ctx, runs fn and commits, in one transaction. Retries and errors are those of
+// [fence.InTx].
 //
-// If db is a connection with an open transaction, the block is a savepoint in it, and options must be empty. Nothing
-// is then committed or retried, and a lost session is reported as the driver's error. If a failed block cannot be
-// rolled back to its savepoint, as when fn has left Rows open, InTx closes the connection.
+// If db is a connection with an open transaction, InTx runs fn in a savepoint of that transaction, and options must be
+// empty. Nothing is then committed or retried, and a lost session is reported as the driver's error. If fn fails and
+// its savepoint cannot be rolled back, as when fn has left Rows open, InTx closes the connection.
 func InTx(ctx context.Context, db DB, options pgx.TxOptions, fn func(pgx.Tx) error) error {
 	if inTransaction(db) {
 		return fence.Check(ctx, inSavepoint(ctx, db, options, fn))

@@ -31,8 +31,9 @@ func inSavepoint(ctx context.Context, db DB, options pgx.TxOptions, fn func(pgx.
 	if options != (pgx.TxOptions{}) {
 		return errors.New("options must be empty inside an open transaction; give them to that transaction")
 	}
-	// Set a savepoint of our own around pgx's savepoints, whose names can equal the caller's. Never commit or roll back
-	// outer: that would end the caller's transaction.
+	// Enclose fn in a savepoint with a name of our own, because the names that pgx generates can equal those of the
+	// caller's savepoints. pgx takes outer for a real transaction, so never call its Commit or Rollback: that would end
+	// the caller's transaction.
 	outer, err := db.BeginTx(ctx, pgx.TxOptions{BeginQuery: "savepoint fence_block"})
 	if err != nil {
 		return err

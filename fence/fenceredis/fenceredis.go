@@ -31,9 +31,12 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// DB is a *redis.Client, a *redis.ClusterClient or a *redis.Conn. Do not pass a pipeline: its replies arrive too late
-// to be translated. A wrapper must also have the client's Process method, or go-redis can run a write twice.
-// A write that must not be resent then goes through Process, and bypasses the wrapper's FCall.
+// DB is a *redis.Client, a *redis.ClusterClient or a *redis.Conn. Do not pass a pipeline, whose replies arrive only
+// after this package has checked them for a rejection.
+//
+// A type that wraps a client must also have the client's Process method. A write that must not run twice is sent
+// through Process instead of FCall, with retries turned off. Without that method, go-redis can resend the write after a
+// lost reply.
 type DB interface {
 	FCall(ctx context.Context, function string, keys []string, args ...any) *redis.Cmd
 }

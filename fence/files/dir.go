@@ -40,8 +40,8 @@ type guard struct {
 	Version int `json:"version"` // the version of the directory's format
 	// Least is the minimum mark, which applies to every resource.
 	Least lease.Token `json:"least"`
-	// Lost records that marks were lost, because a reset rewrites this file and so hides the other signs of that.
-	// Raising all marks clears it.
+	// Lost means that mark files were lost. A loss is normally detected by comparing the content's age with the age of
+	// this file. A reset rewrites this file, so it saves the result here first. Raising all marks clears Lost.
 	Lost bool `json:"lost,omitempty"`
 }
 
@@ -172,7 +172,8 @@ func (d *Dir) update(ctx context.Context, t fence.Token, do func(*File) error) e
 		return err
 	}
 	next, err := writer.Admit(t, mark)
-	// A token that equals the minimum mark needs a mark file too: content without a mark file looks like a lost mark.
+	// Write the mark file if the mark changes, or if the resource has none yet because its token equals the directory's
+	// minimum mark. Content without a mark file would look like a lost mark.
 	if err == nil && (next != mark || mark.Holder == "" && !d.hasMark(name)) {
 		err = d.setMark(t.Resource, next)
 	}

@@ -37,8 +37,9 @@ func change(dir string, do func(*os.Root) error) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// inheritOwner gives what root has just created to the owner of its directory, who could not open it otherwise.
-// It works on descriptors, so that this owner cannot redirect it with a symbolic link.
+// inheritOwner changes the owner of a new file to the owner of dir, if this process runs as root. The directory's owner
+// could not open the file otherwise. It uses descriptors instead of paths, so that the directory's owner cannot
+// redirect the change to another file with a symbolic link.
 func inheritOwner(dir *os.Root, created *os.File) error {
 	if os.Geteuid() != 0 {
 		return nil

@@ -22,8 +22,8 @@ func (d *Dir) hasMark(name string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// lostMarks reports whether marks were lost since all marks were last raised. A writer stores its mark before its
-// content, so content without a mark is evidence, unless the minimum mark was raised after the content was written.
+// lostMarks reports whether mark files have been lost. A writer stores its mark before its content, so content without
+// a mark file shows a loss. That loss counts as repaired if all marks were raised after the content was written.
 func (d *Dir) lostMarks(g guard) (bool, error) {
 	if g.Lost {
 		return true, nil

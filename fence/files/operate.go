@@ -67,14 +67,15 @@ func install(dir string) error {
 		return err
 	}
 	for _, e := range entries {
-		if e.Name() == "lost+found" { // the root of a new volume
+		if e.Name() == "lost+found" { // ignore lost+found, which even a new, empty volume has
 			continue
 		}
 		// Accept the guard's own subdirectories if they are empty, as an interrupted install leaves them.
 		inside, err := os.ReadDir(filepath.Join(dir, e.Name()))
 		if err != nil || len(inside) > 0 || !slices.Contains(layout, e.Name()) {
 			if openErr != ErrNotInstalled {
-				// The guard is damaged. Reinstalling it with a minimum mark of 0 would admit stale tokens.
+				// The directory has had a guard, which is now damaged. Refuse to install a new guard, whose minimum
+				// mark of 0 would admit stale tokens.
 				return hint.With(lease.BadRequest("target", "has %q, but %v", e.Name(), openErr), "%s", hint.Of(openErr))
 			}
 			return lease.BadRequest("target", "%s must be empty, or guarded already: it has %q", dir, e.Name())
@@ -287,7 +288,9 @@ func (d *Dir) raiseAll(ctx context.Context, to lease.Token) (raised int64, err e
 		return 0, err
 	}
 	err = d.eachMark(func(_ string, m markRecord, err error) error {
-		if err == nil && max(lease.Token(m.Number), g.Least) < to { // an unreadable mark already rejects every token
+		// Count the marks that the new minimum mark has raised. Skip an unreadable mark, which already rejects every
+		// token.
+		if err == nil && max(lease.Token(m.Number), g.Least) < to {
 			raised++
 		}
 		return nil

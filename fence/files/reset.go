@@ -56,7 +56,8 @@ func (d *Dir) Reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, erro
 		if err != nil || g.Least != m.Token {
 			return false, err
 		}
-		// lostMarks relies on the time at which guardFile was written, so store its result before rewriting the file.
+		// Check for lost marks now, and save the result. lostMarks compares the content's age with the age of
+		// guardFile, so it could no longer see a loss after the file is rewritten below.
 		if g.Lost, err = d.lostMarks(g); err != nil {
 			return false, err
 		}

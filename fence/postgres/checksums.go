@@ -55,7 +55,9 @@ func normalize(body string) string {
 		switch text[0] {
 		case '\'', '"':
 			return text
-		case '$': // keep comments in the template, because they could hold a format directive
+		case '$':
+			// This is the $body$ template from which format() generates the trigger functions. Keep its comments,
+			// because a % directive in a comment would still have an effect.
 			return strings.Join(strings.Fields(text), " ")
 		}
 		return " "

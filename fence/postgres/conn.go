@@ -18,14 +18,15 @@ import (
 // ErrNotInstalled means that the database has no guard.
 var ErrNotInstalled = hint.With(errors.New("the database has no guard"), "run highwater fence install")
 
-// errNoData means that the guard was copied without its marks and settings. Commands that only read return it where the
-// SQL function fence._forgot would fail.
+// errNoData means that the guard's schema was copied without its marks and settings, as by pg_dump --schema-only.
+// Commands that only read return it. Writers get the corresponding error from the SQL function fence._forgot.
 var errNoData = lost.Error(ErrNotInstalled, "the guard was copied here without its data")
 
 // errDropped means that the guard's functions remain, but not all of its tables.
 var errDropped = lost.Error(ErrNotInstalled, "tables of the schema fence were dropped")
 
-// trustParameter names a role whose guard the user is willing to run; see trust.sql.
+// trustParameter is the connection parameter that names a role which the user trusts. Commands refuse to run a guard
+// whose objects belong to an untrusted role, because its code would run with the user's permissions; see trust.sql.
 const trustParameter = "fence.trust"
 
 // readCommitted overrides the database's default isolation level, so that transactions need no retries.
@@ -54,7 +55,8 @@ func Connect(ctx context.Context, config *pgx.ConnConfig) (*pgx.Conn, error) {
 	return conn, nil
 }
 
-// useUTF8 overrides the database's default client encoding, which could change names or hide a quote.
+// useUTF8 sets the connection's client encoding to UTF-8, whatever the database's default is. In another encoding, the
+// server would misread resource names, and could take a quote for part of a multibyte character.
 func useUTF8(ctx context.Context, conn *pgx.Conn) error {
 	if conn.PgConn().ParameterStatus("client_encoding") == "UTF8" {
 		return nil

@@ -38,7 +38,9 @@ func Install(ctx context.Context, conn *pgx.Conn, options InstallOptions) (Inspe
 	if err := before.Apply((*fence.TableOptions)(&options)); err != nil {
 		return Inspection{}, before.Explain(keep, err)
 	}
-	options.Keep = 0 // Apply has copied the kept options, so the script need not check them
+	// Apply has copied the stored values into options. Clear Keep, or the generated SQL would refuse to run because
+	// those options are stored with values other than their defaults.
+	options.Keep = 0
 	lost, err := runInstaller(ctx, conn, "SET LOCAL fence.upgrades_alone = on;\n"+options.installSQL())
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Code == "TF000" {
 		// The upgrade must run in a transaction of its own; see upgrade_locks.sql.

@@ -54,11 +54,13 @@ const (
 	begin       = "BEGIN ISOLATION LEVEL READ COMMITTED;\n"
 )
 
-// atlasDelimiter keeps Atlas from splitting the script, because the delimiter never occurs. Atlas replays migrations on
-// its dev database without a transaction, but the statements of one query share an implicit transaction.
+// atlasDelimiter makes the migration tool Atlas send the whole script as one query, by declaring a statement delimiter
+// that never occurs. The script needs a transaction, and Atlas starts none when it replays migrations on its dev
+// database. The statements of one query share an implicit transaction.
 const atlasDelimiter = "-- atlas:delimiter -- end of the Highwater guard\n\n"
 
-// requireTransaction fails if the preceding statements' local settings are gone, as they are under autocommit.
+// requireTransaction is SQL that fails unless the script runs inside a transaction. It tests for a transaction-local
+// setting that an earlier statement has made, and that is gone under autocommit.
 const requireTransaction = `DO $$
 BEGIN
   IF pg_catalog.current_setting('fence.saved_lock_timeout') OPERATOR(pg_catalog.=) '' THEN
@@ -109,8 +111,8 @@ func (o InstallOptions) withSchema(table, statement string) string {
 		statement + ";\n\n" + script("events"))
 }
 
-// keepingSettings makes a script require a transaction, and restore the settings that it changes, for the later steps
-// of a migration.
+// keepingSettings wraps a script for use inside a migration's transaction. The result fails outside a transaction. At
+// its end it restores the settings that the script changes, so that they do not affect the migration's later steps.
 func keepingSettings(script string) string {
 	var save, restore string
 	for _, name := range []string{
@@ -122,8 +124,9 @@ func keepingSettings(script string) string {
 	return save + requireTransaction + script + restore
 }
 
-// recheckSQL runs after the installation has committed. New event triggers do not see a command that was already
-// waiting for the table, such as DISABLE TRIGGER, so this SQL waits for that command and repairs the guard.
+// recheckSQL returns SQL to run after the installation has committed. A command such as DISABLE TRIGGER may have been
+// waiting for the table during the installation, and the newly created event triggers do not see it. This SQL waits for
+// such a command, and repairs the guard if necessary.
 func (o InstallOptions) recheckSQL() string {
 	return fmt.Sprintf("SET LOCAL %s%s\n WHERE fence._needs_repair(%s::pg_catalog.regclass);\n",
 		lockTimeout(o.LockTimeout), o.protectSQL(), literal(o.Table)) + setTable(o.tableSQL()) + o.writersSQL() + ";\n"

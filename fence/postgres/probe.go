@@ -86,7 +86,9 @@ func (p *Prober) lock(ctx context.Context) (err error) {
 
 func (p *Prober) unlock(ctx context.Context) {
 	if p.locker != nil {
-		p.locker.Exec(ctx, "rollback") // the server may be slow to notice a closed connection
+		// Release the lock explicitly. Closing the connection would release it too, but the server may be slow to
+		// notice that.
+		p.locker.Exec(ctx, "rollback")
 		p.locker.Close(ctx)
 		p.locker = nil
 	}
@@ -109,7 +111,7 @@ func (p *Prober) create(ctx context.Context) error {
 		return err
 	}
 	defer tx.Rollback(context.WithoutCancel(ctx))
-	if err := p.drop(ctx, tx); err != nil { // drop what a killed check has left
+	if err := p.drop(ctx, tx); err != nil { // remove the leftovers of a conformance check that was killed
 		return err
 	}
 	var publication string
@@ -302,7 +304,9 @@ func (p *Prober) RaisedBy(ctx context.Context, resource string) (role string, wr
 		wrote = append(wrote, names...)
 	}
 	if wrote != nil {
-		wrote = append(wrote, "every table") // matches the entry that access.sql lists for a superuser
+		// The report lists a superuser's access under the name "every table" (see access.sql). Add that name, so that
+		// such an entry counts as tried.
+		wrote = append(wrote, "every table")
 	}
 	return role, wrote, nil
 }

@@ -64,7 +64,7 @@ func updatePrepared(ctx context.Context, tx sqlprobe.Tx, resource, value string)
 	if _, err := conn.Prepare(ctx, "fence_verify", numbered(updateLast)); err != nil {
 		return 0, err
 	}
-	defer conn.Deallocate(ctx, "fence_verify") // a pooler reuses the session
+	defer conn.Deallocate(ctx, "fence_verify") // behind a pooler, the session and its statement would outlive conn
 	tag, err := conn.Exec(ctx, "fence_verify", resource, value)
 	return tag.RowsAffected(), err
 }

@@ -61,7 +61,9 @@ func (p pruner) Inspect(ctx context.Context) (g prune.Guard, err error) {
 		err = hint.With(errors.New("the guard is newer than this program"), "upgrade highwater")
 	case lost:
 		err = prune.ErrLost
-	case subscribes: // replication would skip the publisher's later updates of a removed mark
+	case subscribes:
+		// Refuse to prune a subscriber of logical replication. After a mark was removed here, replication would skip
+		// the publisher's later updates of that mark.
 		err = hint.With(errors.New("the marks come from a subscription"), "prune the publisher")
 	}
 	return g, err
@@ -109,8 +111,9 @@ func (tx pruneTx) RaiseFloor(ctx context.Context, from, to lease.Token, keep []s
 	if err := tx.lockFloor(ctx, from); err != nil {
 		return err
 	}
-	// Insert the marks before raising the minimum mark. A subscriber of logical replication raises each new mark to its
-	// minimum mark.
+	// Insert the marks of the live leases before raising the minimum mark, for the sake of logical replication. A
+	// subscriber raises each inserted mark to its current minimum mark, so the other order would lock those leases out
+	// there.
 	_, err = tx.Exec(ctx, `
 		insert into fence.high_water (resource, token) select name, $2 from unnest($1::text[]) name
 		where octet_length(name) <= 512
@@ -121,8 +124,9 @@ func (tx pruneTx) RaiseFloor(ctx context.Context, from, to lease.Token, keep []s
 	return err
 }
 
-// representable returns the names that the database's encoding can represent. The other names need no mark, because
-// nobody can claim them in this database. The same goes for a name that the encoding makes too long.
+// representable returns the resource names that the database's encoding can represent. The other names need no mark,
+// because no token for them can be presented in this database. For the same reason, RaiseFloor skips a name that is too
+// long in that encoding.
 func (tx pruneTx) representable(ctx context.Context, names []string) (kept []string, err error) {
 	if len(names) == 0 {
 		return nil, nil

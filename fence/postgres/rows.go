@@ -29,7 +29,8 @@ func rowsOf(ctx context.Context, config *pgx.ConnConfig, table, query string, wi
 	}
 	defer func() {
 		tx.Rollback(ctx)
-		conn.PgConn().Exec(ctx, "discard all").ReadAll() // a pooler may reuse the session
+		// Reset the session, because a pooler may give it to another client.
+		conn.PgConn().Exec(ctx, "discard all").ReadAll()
 	}()
 	if _, err := tx.Exec(ctx, builtinSearchPath); err != nil {
 		return nil, err

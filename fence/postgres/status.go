@@ -54,7 +54,9 @@ func Status(ctx context.Context, conn *pgx.Conn) (s State, err error) {
 		if err != nil {
 			return err
 		}
-		if s.Highest == 0 { // only a note: after DROP SCHEMA, a reinstalled guard looks like a new guard
+		// A guard without marks is either new, or was reinstalled after DROP SCHEMA and has lost them. The two look
+		// alike, so the finding is informational and does not lower the enforcement level.
+		if s.Highest == 0 {
 			s.Findings = append(s.Findings, fence.Finding{Effect: fence.Note, Subject: "guard",
 				Text: "has no marks; if this database has had any, run highwater fence raise TARGET --from-authority"})
 		}

@@ -18,10 +18,13 @@ var (
 		select substring(c from '^lock_timeout=(.*)')::interval as timeout from pg_proc f, unnest(f.proconfig) c
 		 where f.pronamespace = to_regnamespace('fence') and f.proname = 'enter' and c ~ '^lock_timeout='`
 
-	// entrySQL reads a table's stored options, given an expression for its OID. A table that has replaced another table
-	// is found by the name in the replaced table's entry. Default writers are returned as null, so that they continue
-	// to follow the grants. Earlier releases and calls of fence.protect do not record whether writers were named; see
-	// writersSQL. Their list counts as the default if it has the table's owner and only roles with a grant.
+	// entrySQL reads a table's stored options, given an expression for its OID. If the table has taken the name of a
+	// guarded table, it reads that table's options.
+	//
+	// The writers are null if they were the default, all roles that may write to the table, so that a reinstallation
+	// derives them from the grants again. Only writersSQL records whether they were the default. Without that record,
+	// as after an earlier release or a direct call of fence.protect, a list counts as the default if it has the table's
+	// owner and only roles that may write to the table.
 	entrySQL = `
 		select p.resource, p.mode, x.guarded_columns, x.allow_insert is true as allow_insert,
 		       nullif(x.maintainers, '{}') as maintainers, x.evict is false as no_evict,
@@ -40,8 +43,9 @@ var (
 		 order by p.rel = c.oid desc limit 1`
 )
 
-// The first index of a table's array of writers records whether they were named or are the default. No function of the
-// guard depends on the index, and fence.protect resets it to 1, so the record cannot outlive its list.
+// These are lower bounds for the PostgreSQL array that stores a table's writers. The bound records whether the user
+// named the writers, or they are the default. The guard's functions ignore the bound, and fence.protect resets it to 1
+// whenever it stores a new list, so the record never describes an outdated list.
 const (
 	namedWriters   = "0"
 	defaultWriters = "2"
@@ -97,7 +101,8 @@ func (o InstallOptions) stored(ctx context.Context, conn *pgx.Conn) (s sqlguard.
 // tableOID is the table that the installation names, or null.
 const tableOID = "nullif(current_setting('fence.table'), '')::oid"
 
-// preamble finds the table, and refuses an untrusted schema, as an installation does.
+// preamble returns the SQL with which an installation begins, for use before reading the stored options. It sets the
+// lock timeout, resolves the table's name, and fails if the schema fence belongs to an untrusted role.
 func (o InstallOptions) preamble() string {
 	return "SET LOCAL " + lockTimeout(o.LockTimeout) + setTable(o.tableSQL()) + trust("", true)
 }

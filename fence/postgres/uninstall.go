@@ -34,8 +34,8 @@ func findTable(table string) string {
 		"  pg_catalog.set_config('fence.schemas', pg_catalog.current_schemas(false)::pg_catalog.text, true);\n"
 }
 
-// installedName is the qualified name of the table that findTable has recorded. If no table has the name, it is looked
-// up among the guarded tables' names.
+// installedName is a SQL expression for the qualified name of the table to uninstall, which the SQL of findTable must
+// have stored first. If that table no longer exists, the expression looks for its name in the guard's list of tables.
 const installedName = `coalesce(fence._name(` + tableOID + `), (
   SELECT p.relname FROM fence.protected p, unnest(current_setting('fence.schemas')::text[] || '{""}') WITH ORDINALITY s (name, n),
          LATERAL (SELECT s.name || parse_ident(current_setting('fence.name'))) given (parts)
@@ -44,7 +44,9 @@ const installedName = `coalesce(fence._name(` + tableOID + `), (
 
 func unprotectSQL(dropMarks bool) string {
 	statement := "SELECT fence.unprotect(" + installedName + ")"
-	if dropMarks { // skip this if no table is left, as when the last was uninstalled earlier
+	// With dropMarks, call fence.unprotect only if some table is still guarded. The marks can thus be dropped after the
+	// last table's guard was removed.
+	if dropMarks {
 		statement += " WHERE EXISTS (SELECT FROM fence.protected)"
 	}
 	return statement

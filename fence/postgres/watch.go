@@ -13,8 +13,8 @@ import (
 // firstWatching is the first version of the guard that has sql/watch.sql.
 const firstWatching = 9
 
-// lostGuards returns a finding, with the repair, for each guarded table that is gone or lacks a trigger. It adds a
-// warning if writers would not notice such a table.
+// lostGuards returns a finding for each guarded table that is gone or lacks a trigger, with the command that repairs
+// it. It adds a warning if the guard is so old that writers could write to such a table without getting an error.
 func lostGuards(ctx context.Context, tx pgx.Tx, report Inspection) (findings []fence.Finding, err error) {
 	type entry struct {
 		Name, Resource string

@@ -157,7 +157,9 @@ func connect(seed *goredis.Options, addr string) *goredis.Client {
 	if o.TLSConfig == nil {
 		o.Dialer = seed.Dialer
 	} else if net.ParseIP(host) == nil || net.ParseIP(o.TLSConfig.ServerName) != nil {
-		o.TLSConfig.ServerName = host // a bare IP address behind a named endpoint keeps the endpoint's name
+		// Verify the certificate against the node's own host. The exception, excluded above, is a node that announces
+		// only an IP address while the seed was reached by name: that node is verified against the seed's name.
+		o.TLSConfig.ServerName = host
 	}
 	return goredis.NewClient(o)
 }
@@ -197,8 +199,8 @@ func (d *deployment) change(do func(node) error) error {
 	})
 }
 
-// clusterClient returns a client for the seed's cluster. It refuses the further databases that a cluster can have from
-// Valkey 9, because the client would use database 0.
+// clusterClient returns a client for the cluster that seed belongs to. It fails if seed uses a database other than 0,
+// which Valkey 9 allows in a cluster, because the cluster client would silently use database 0.
 func clusterClient(seed *goredis.Client) (*goredis.ClusterClient, error) {
 	if db := seed.Options().DB; db > 0 {
 		return nil, hint.With(fmt.Errorf("the database must be 0 in a cluster, not %d", db),

@@ -31,8 +31,9 @@ var ErrNotInstalled = hint.With(errors.New("the server has no guard"), "run high
 
 const libraryPrefix = "fence_"
 
-// library is the guard's function library on a server. Its name contains the minimum mark. Since two libraries cannot
-// define the same function, deleting a library by name and loading another is a compare-and-swap on the minimum mark.
+// library is the guard's Redis function library on one server. Its name contains the minimum mark, which makes
+// replacing it a compare-and-swap. If another client has changed the minimum mark, deleting the library by its old name
+// fails. Loading the new library then fails too, because two libraries cannot define the same function.
 type library struct {
 	name  string
 	least lease.Token
@@ -106,7 +107,8 @@ func replace(ctx context.Context, rdb *goredis.Client, next func(old *library) (
 		if err != nil || code == "" || lib != nil && lib.code == code {
 			return err
 		}
-		// If another client has replaced the library meanwhile, its name has changed, so both commands fail.
+		// If another client has replaced the library meanwhile, both commands fail and the loop starts over. The old
+		// name no longer exists, and the other client's library already defines the same functions.
 		var commands []goredis.Cmder
 		commands, failed = rdb.TxPipelined(ctx, func(p goredis.Pipeliner) error {
 			if lib != nil {

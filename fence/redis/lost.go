@@ -11,10 +11,13 @@ import (
 	"github.com/highwater/highwater/fence/internal/lost"
 )
 
-// Redis flushes keys and functions separately. To notice the loss of either, the guard leaves two "witnesses": the key
-// intactKey, and an empty function library. The key without the guard's library shows that the minimum mark was lost;
-// the witness library without the key shows that the marks were lost. Losses are not detected for a user whose ACL
-// denies the key.
+// intactKey is one of two "witnesses" with which the guard detects a flush, because Redis flushes keys and functions
+// separately. The other witness is an empty function library.
+//
+//   - If the key exists but the guard's library does not, the functions were flushed, and the minimum mark with them.
+//   - If the witness library exists but the key does not, the keys were flushed, and the marks with them.
+//
+// Neither loss is detected for a user whose ACL denies the key.
 const intactKey = "fence:intact"
 
 // witnessLibrary is the name of the witness library of the client's database.
@@ -55,9 +58,11 @@ func (d *deployment) missing(ctx context.Context) error {
 	return cmp.Or(err, ErrNotInstalled)
 }
 
-// installWithWitnesses calls install, and creates intactKey and the witness library. If marks or the minimum mark were lost, the
-// key stays absent until Raise sets it. A loss is recorded before install, and a new guard after install, so that a
-// failure neither hides a loss nor invents one.
+// installWithWitnesses calls install, and creates the two objects whose absence later reveals a flush: intactKey and
+// the witness library. If the marks or the minimum mark have been lost, the key stays absent until Raise sets it.
+//
+// The order allows for a failure at any point. A loss is recorded before install, which would erase the evidence. A new
+// guard's witnesses are created after install, because without the guard they would look like a loss.
 func (d *deployment) installWithWitnesses(ctx context.Context, install func() error) error {
 	code := fmt.Sprintf("#!lua name=%s\nredis.register_function('%[1]s', function() return 1 end)\n",
 		witnessLibrary(d.seed))
@@ -90,7 +95,8 @@ func (d *deployment) markIntact(ctx context.Context) error {
 	return d.keys.Set(ctx, intactKey, 1, 0).Err()
 }
 
-// removeWitnesses removes the witnesses, and the record of resets.
+// removeWitnesses deletes intactKey and the witness library, with which the guard detects a flush, and the log of
+// resets.
 func (d *deployment) removeWitnesses(ctx context.Context) error {
 	err := d.each(func(n node) error { return ignoreErrorReply(n.FunctionDelete(ctx, witnessLibrary(d.seed)).Err()) })
 	for _, key := range []string{intactKey, resetsKey} {

@@ -29,8 +29,8 @@ func (i info) notPrimary() error {
 	return nil
 }
 
-// requirePrimary fails for a Sentinel or a standalone replica. It precedes a change. If INFO fails, the change reports
-// its own error.
+// requirePrimary fails if the server is a Sentinel or a standalone replica. Call it before changing the guard. It
+// ignores a failure of INFO, because the change that follows reports its own error.
 func requirePrimary(ctx context.Context, rdb *goredis.Client) error {
 	i, _ := readInfo(ctx, rdb)
 	return i.notPrimary()

@@ -14,15 +14,15 @@ var errFound = errors.New("found")
 func (s *Store) used(ctx context.Context) bool {
 	return s.list(ctx, markPrefix, func(key string) error {
 		if p, err := s.readPointer(ctx, key); err != nil || p.Nonce == "" {
-			return nil // the object is not the guard's
+			return nil // skip an object that is not a readable pointer object
 		}
 		return errFound
 	}) == errFound
 }
 
-// lostMarks reports whether marks were lost since all marks were last raised. A writer creates the pointer before the
-// content, so content without a pointer shows a loss, unless the token in its key is at most the minimum mark. marked
-// holds the key names of pointers that are known to exist.
+// lostMarks reports whether marks have been lost. A writer creates a resource's pointer object, which holds the mark,
+// before it uploads content. So content without a pointer shows a loss, unless all marks have since been raised to at
+// least the token in the content's key. marked holds the encoded resource names whose pointers are known to exist.
 func (s *Store) lostMarks(ctx context.Context, guard pointer, marked map[string]bool) (bool, error) {
 	if guard.Lost {
 		return true, nil

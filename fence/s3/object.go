@@ -47,8 +47,9 @@ func noSuchKey(err error) bool {
 	return e.Code == "NoSuchKey" && e.XMLName.Local == "Error"
 }
 
-// explain names the permission in an AccessDenied error, and corrects a NoSuchKey that is not the store's. It keeps the
-// error's type, because callers use minio.ToErrorResponse, which does not unwrap.
+// explain improves the message of an S3 error. To AccessDenied it adds the permission that is required. It replaces a
+// NoSuchKey that minio-go has made up for a 404 from something other than the store. The result is still a
+// minio.ErrorResponse, because callers use minio.ToErrorResponse, which does not unwrap errors.
 func (s *Store) explain(err error, key, permission string) error {
 	e := minio.ToErrorResponse(err)
 	switch {
@@ -107,7 +108,9 @@ func (s *Store) get(ctx context.Context, key string, limit int64) ([]byte, strin
 		return nil, "", fmt.Errorf("corrupt mark %s: %d bytes is too large", s.url(key), info.Size)
 	}
 	content, err := io.ReadAll(object)
-	if ctx.Err() != nil { // net/http returns the context's cause, which can be any error, even io.EOF
+	// If ctx has ended, ignore the result of the read. net/http then fails the read with the context's cause, and if
+	// that is io.EOF, truncated content would look complete.
+	if ctx.Err() != nil {
 		return nil, "", ctx.Err()
 	}
 	return content, info.ETag, err

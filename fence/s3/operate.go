@@ -88,7 +88,8 @@ func (s *Store) tryConditions(ctx context.Context) (broken string, err error) {
 	return s.tryOverlap(ctx, key)
 }
 
-// installed returns the guard's object, or an error that matches ErrNotInstalled.
+// installed reads fence.json, which holds the minimum mark. If that object is missing, the error matches
+// ErrNotInstalled.
 func (s *Store) installed(ctx context.Context) (guard pointer, err error) {
 	guard, err = s.readGuard(ctx)
 	if err == nil && guard.etag == "" {

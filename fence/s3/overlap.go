@@ -12,11 +12,15 @@ import (
 )
 
 const (
-	// overlapHalf is how many bytes a PUT sends before and after its pause. It exceeds the client's buffers.
+	// The test of conditional writes sends two PUTs at once, and pauses both in the middle of their bodies. overlapHalf
+	// is how many bytes each sends before its pause, and again after it. It exceeds the client's buffers, so that the
+	// first half really reaches the service.
 	overlapHalf = 128 << 10
-	// overlapWait limits the wait for both PUTs to reach the pause, because a service may read only one at a time.
+	// overlapWait limits the wait for both test PUTs to send the first half of their bodies. A service that reads only
+	// one request at a time would never let that happen.
 	overlapWait = 3 * time.Second
-	// overlapPause lets the service receive both first halves, and check their conditions.
+	// overlapPause is how long both test PUTs then stay paused, so that the service receives their first halves and
+	// evaluates their conditions.
 	overlapPause = 250 * time.Millisecond
 )
 
@@ -48,8 +52,9 @@ func (s *Store) putTwice(ctx context.Context, key, etag string) (a, b error) {
 	paused, resume := make(chan struct{}, 2), make(chan struct{})
 	put := func() error {
 		arrive := sync.OnceFunc(func() { paused <- struct{}{} })
-		defer arrive() // in case the PUT fails before the pause
-		// The content must be new, because an ETag can be its checksum.
+		defer arrive() // also signal if the PUT fails before its pause, so that the wait below ends
+		// Use random content. An ETag can be the content's checksum, so repeated content could leave it unchanged, and
+		// the other PUT's condition would still hold.
 		half := strings.Repeat(rand.Text()[:16], overlapHalf/16)
 		body := io.MultiReader(strings.NewReader(half), pause(func() { arrive(); <-resume }), strings.NewReader(half))
 		return s.put(ctx, key, body, 2*overlapHalf, etag)

@@ -56,7 +56,8 @@ func (p *Prober) Write(ctx context.Context, path, resource, value string, tokens
 	return refused(p.store.Write(ctx, resource, []byte(value)))
 }
 
-// Open implements conform.Opener. It seals first, as a holder would, because a write raises the mark only at its end.
+// Open implements conform.Opener. It seals the tokens before it begins the write, as a holder would. In S3 a write
+// raises the mark only when it completes, so an open write alone would not reject older tokens.
 func (p *Prober) Open(ctx context.Context, resource, value string, tokens ...fence.Token) (conform.Pending, error) {
 	p.written.Store(resource, true)
 	ctx = fence.WithToken(ctx, tokens...)

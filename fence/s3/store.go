@@ -54,10 +54,11 @@ type pointer struct {
 	// Data is the key of the content, relative to the prefix. It is empty if there is no content.
 	Data  string `json:"data,omitempty"`
 	Nonce string `json:"nonce"`
-	// Lost is set in the guard's object if the object had to be recreated, until all marks are raised.
+	// Lost is set only in fence.json. It means that this object was missing and had to be recreated, so the earlier
+	// minimum mark is lost. Raising all marks clears it.
 	Lost bool `json:"lost,omitempty"`
-	// Announced is set in the guard's object. It has, by resource, the tokens of successors that have yet to replace
-	// the resource's pointer. Such a token already counts as the mark.
+	// Announced is set only in fence.json. It has, by resource, the token of a new holder that has lost a race for the
+	// resource's pointer against the old holder. Such a token already counts as the mark, which stops the old holder.
 	Announced map[string]int64 `json:"announced,omitempty"`
 
 	etag    string // the ETag of the object that the pointer was read from; empty if there was none
@@ -139,7 +140,8 @@ func (s *Store) Mark(ctx context.Context, resource string) (fence.Mark, error) {
 	return effectiveMark(guard, p, resource), nil
 }
 
-// effectiveMark applies the minimum mark and any announced token to a resource's pointer.
+// effectiveMark returns the mark that applies to a resource: the highest of the mark in its pointer p, the minimum
+// mark, and the token that a new holder has announced for it. guard is the content of fence.json.
 func effectiveMark(guard, p pointer, resource string) fence.Mark {
 	if floor := max(guard.Number, guard.Announced[resource]); p.Number < floor {
 		return fence.Mark{Number: floor}
@@ -160,8 +162,9 @@ func (s *Store) swap(ctx context.Context, t fence.Token, change func(*pointer) e
 		return err
 	}
 	for range maxRaces {
-		// Read the pointer before the guard's object. A concurrent raise of all marks then either finds the pointer, or
-		// its new minimum mark is seen here.
+		// Read the resource's pointer first, and the minimum mark in fence.json second. A concurrent raise of all marks
+		// works in the opposite order, so either it finds this pointer and raises it, or this writer sees the new
+		// minimum mark.
 		p, err := s.pointer(ctx, t.Resource)
 		if err != nil {
 			return err
@@ -175,7 +178,9 @@ func (s *Store) swap(ctx context.Context, t fence.Token, change func(*pointer) e
 			return err
 		}
 		if p.etag == "" {
-			// Create the pointer and start over, so that a concurrent raise of all marks cannot miss this writer.
+			// The resource has no pointer yet. Create one without content and start over, which reads the minimum mark
+			// again. A concurrent raise of all marks visits only existing pointers, so it could miss a direct first
+			// write.
 			if err := s.putPointer(ctx, &pointer{Resource: t.Resource, Mark: mark}); err != nil && err != errLostRace {
 				return err
 			}
@@ -257,7 +262,7 @@ func (s *Store) readPointer(ctx context.Context, key string) (p pointer, err err
 	return p, nil
 }
 
-// readGuard reads the guard's object. Its ETag is empty if the guard is not installed.
+// readGuard reads fence.json, which holds the minimum mark. The result's etag is empty if the guard is not installed.
 func (s *Store) readGuard(ctx context.Context) (pointer, error) { return s.readPointer(ctx, guardKey) }
 
 // putPointer stores p as its resource's pointer, unless that has changed since p was read. Its errors are those of
@@ -276,8 +281,9 @@ func (s *Store) putAt(ctx context.Context, key string, p *pointer) error {
 	}
 	var inDoubt error
 	for n := 1; ; n++ {
-		// MultiReader hides Seek, which disables the client's own retries: after a lost response they would
-		// report this writer's success as a failed condition.
+		// Wrap the body in a MultiReader, which hides Seek and so stops minio-go from retrying. If the first attempt
+		// succeeded and its response was lost, a retry would fail its condition, and the success would look like a lost
+		// race.
 		failure := s.put(ctx, key, io.MultiReader(bytes.NewReader(text)), len(text), p.etag)
 		if failure == nil || permanent(failure) {
 			return failure
@@ -290,9 +296,12 @@ func (s *Store) putAt(ctx context.Context, key string, p *pointer) error {
 		case err != nil:
 			return errors.Join(inDoubt, err)
 		case now.Nonce == p.Nonce, p.changed && p.Data != "" && p.Data == now.Data:
-			// Success: p is stored, or the next writer has replaced p and kept its data.
+			// The PUT has succeeded despite its error: the object is p, or a later pointer that still refers to the
+			// content that p introduced.
 			return nil
-		case now.etag != p.etag && p.changed && inDoubt != nil: // p may have been stored, and replaced since
+		case now.etag != p.etag && p.changed && inDoubt != nil:
+			// The object has changed, but this PUT may have been applied before another writer replaced it. The outcome
+			// is unknown.
 			return inDoubt
 		case now.etag != p.etag:
 			return errLostRace
@@ -308,15 +317,16 @@ func (s *Store) putAt(ctx context.Context, key string, p *pointer) error {
 	}
 }
 
-// putData stores content under a new key and names it in p. It succeeds only if the object is known to exist,
-// because the caller goes on to delete the old content.
+// putData uploads content under a new key, and sets p.Data to that key. It succeeds only if the new object is known to
+// exist, because the caller then deletes the old content.
 func (s *Store) putData(ctx context.Context, p *pointer, content []byte) error {
 	p.Data = fmt.Sprintf("%s%s/%015d-%s", dataPrefix, writer.FileName(p.Resource), p.Number, rand.Text())
 	for n := 1; ; n++ {
 		if err := s.put(ctx, p.Data, bytes.NewReader(content), len(content), ""); err != errLostRace {
 			return err
 		}
-		// The key is random, so only an earlier attempt can have created the object.
+		// The PUT was refused as if the key existed. The key is random, so if the object does exist, an earlier attempt
+		// of this upload has created it, and that counts as success.
 		_, err := s.client.StatObject(ctx, s.bucket, s.prefix+p.Data, minio.StatObjectOptions{})
 		if err == nil {
 			return nil

@@ -11,11 +11,13 @@ import (
 // and write of a distant successor. A successor that has lost a race therefore announces its token in the guard's
 // object, which every write reads anyway. An announced token counts as the resource's mark, so the old holder stops.
 
-// maxAnnounced keeps the guard's object below maxPointer, even with the longest names.
+// maxAnnounced limits the tokens that new holders can announce in fence.json at one time. It keeps that object within
+// maxPointer bytes, even with the longest resource names.
 const maxAnnounced = 16
 
-// announce makes the guard reject tokens below token until the resource's pointer has it. If announce fails, the caller
-// only has to keep racing.
+// announce stores a new holder's token in fence.json, so that writers reject the resource's older tokens even before
+// its pointer has the new mark. A failure is ignored: the caller still competes for the pointer, only without this
+// help.
 func (s *Store) announce(ctx context.Context, resource string, token int64) {
 	_, _ = s.modify(ctx, guardKey, func(guard *pointer) bool {
 		if guard.etag == "" || guard.Announced[resource] >= token {
@@ -24,8 +26,8 @@ func (s *Store) announce(ctx context.Context, resource string, token int64) {
 		if guard.Announced == nil {
 			guard.Announced = map[string]int64{}
 		}
-		// Make room by dropping announcements. That is safe, because no write or seal has succeeded because of an
-		// announcement alone.
+		// If the map is full, drop the announcement with the lowest token. That is safe, because an announcement only
+		// helps a holder to win the pointer. No write or seal succeeds before the pointer itself has its token.
 		delete(guard.Announced, resource)
 		if len(guard.Announced) >= maxAnnounced {
 			delete(guard.Announced, slices.MinFunc(slices.Collect(maps.Keys(guard.Announced)), func(a, b string) int {
@@ -37,8 +39,8 @@ func (s *Store) announce(ctx context.Context, resource string, token int64) {
 	})
 }
 
-// withdraw removes a resource's announcement once its pointer has at least the announced token. If withdraw fails, the
-// next write tries again.
+// withdraw removes the token that a new holder has announced for a resource from fence.json, unless it exceeds reached,
+// the mark that the resource's pointer now has. A failure is ignored, because the next write tries again.
 func (s *Store) withdraw(ctx context.Context, resource string, reached int64) {
 	_, _ = s.modify(ctx, guardKey, func(guard *pointer) bool {
 		token, ok := guard.Announced[resource]

@@ -8,8 +8,9 @@ import (
 	"github.com/highwater/highwater/fence/internal/sqlguard"
 )
 
-// cooperativeTable is an empty table that records a cooperative guard. It is listed in fence_protected, because releases
-// that do not know it drop the marks unless that list names an existing table.
+// cooperativeTable is an empty table whose existence means that the database has a cooperative guard. It is also listed
+// in fence_protected like a guarded table, to protect the marks from older releases. Those refuse to drop the marks
+// only while that list names an existing table.
 const cooperativeTable = "fence_cooperative"
 
 const cooperativePlan = `CREATE TABLE IF NOT EXISTS fence_cooperative (one INTEGER PRIMARY KEY);

@@ -13,10 +13,11 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Exemptions are the writes to a guarded table that need no token. Inserts and updates still need
-// PRAGMA recursive_triggers = ON: without it, OR REPLACE deletes rows without firing their triggers. With
-// Operations, only transactions that present a token need it, so that other writers stay as they are; [Verify] reports
-// what that leaves open.
+// Exemptions are the writes to a guarded table that need no token.
+//
+// Even an exempt insert or update needs PRAGMA recursive_triggers = ON, because without it, OR REPLACE deletes rows
+// without firing their triggers. If Operations is set, the guard requires that pragma only of transactions that present
+// a token, so that other writers need no change. [Verify] reports the writes that can then go unchecked.
 //
 // A maintainer begins by inserting a row into fence_maintenance. SQLite has no users, so a role is a name that the
 // caller states; it is not authenticated.

@@ -76,7 +76,9 @@ func (o *InstallOptions) check() error {
 	return nil
 }
 
-// timeZoneModifier matches date modifiers that SQLite accepts in an index until a row has a date.
+// timeZoneModifier matches the date modifiers 'localtime' and 'utc', which would make a resource name depend on the
+// time zone. SQLite's own validation of the expression misses them, because it rejects them only when it evaluates them
+// on an actual date.
 var timeZoneModifier = regexp.MustCompile(`(?i)'\s*(localtime|utc)\s*'`)
 
 // resourceCheck returns SQL that fails unless the expression is valid. An index accepts only a deterministic expression
@@ -232,8 +234,9 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 	return report, err
 }
 
-// confirm returns the inspection of an installation that has just committed. It adds a warning for each pragma that the
-// application must turn on itself, because the clients' helpers refuse to.
+// confirm returns the inspection of an installation that has just committed. It adds a warning for each required pragma
+// that the client libraries refuse to turn on, because it could change what the application's statements do. The
+// application must set such a pragma itself.
 func confirm(ctx context.Context, db *sql.DB) (Inspection, error) {
 	report, err := Verify(ctx, db)
 	if err != nil {
@@ -254,7 +257,9 @@ func installSchema(ctx context.Context, tx *sql.Tx, e Exemptions) error {
 	if _, err := tx.ExecContext(ctx, lostPlan()); err != nil {
 		return err
 	}
-	for _, own := range ownTables { // drop all their triggers, which earlier versions named differently
+	// Drop all triggers on the guard's own tables before recreating them. Earlier versions gave them other names, so
+	// replacing them by name would leave the old triggers behind.
+	for _, own := range ownTables {
 		if err := dropTriggers(ctx, tx, own); err != nil {
 			return err
 		}

@@ -29,7 +29,8 @@ func lostPlan() string {
 			script += o.plan()
 		}
 	}
-	// Both tables are empty after a restore of the schema alone.
+	// The marks are also lost if their table and the settings both exist but are empty, as after restoring only the
+	// schema.
 	return script + note + "NOT EXISTS (SELECT 1 FROM fence_settings) AND NOT EXISTS (SELECT 1 FROM fence_high_water);\n" +
 		"CREATE VIEW IF NOT EXISTS fence_installed AS SELECT 1 AS one;\n"
 }

@@ -30,7 +30,8 @@ func installed(ctx context.Context, q sqlrows.Querier) error {
 
 const floorSQL = "SELECT max(least, coalesce((SELECT max(token) FROM fence_high_water), 0)) FROM fence_settings"
 
-// Mark returns a resource's mark. A resource that was never claimed has the minimum mark and no holder.
+// Mark returns a resource's mark. If the resource has no mark of its own, the result is the guard's minimum mark,
+// without a holder.
 func Mark(ctx context.Context, db *sql.DB, resource string) (m fence.Mark, err error) {
 	if err = installed(ctx, db); err == nil {
 		err = db.QueryRowContext(ctx, `SELECT coalesce(h.token, s.least), coalesce(h.holder, '')

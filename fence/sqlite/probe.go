@@ -57,7 +57,7 @@ func (p *Prober) create(ctx context.Context) error {
 		return nil
 	}
 	err := write(ctx, p.db, func(tx *sql.Tx) error {
-		if err := drop(ctx, tx); err != nil { // drop what a killed check has left
+		if err := drop(ctx, tx); err != nil { // remove the leftovers of a conformance check that was killed
 			return err
 		}
 		registered, err := sqlrows.Texts(ctx, tx, "SELECT name FROM fence_protected")
@@ -116,7 +116,7 @@ const (
 	insertNext = "INTO highwater_verify (resource, n, value) SELECT {r}, coalesce(max(n), 0) + 1, {v}" + ofResource
 	insertLast = "INTO highwater_verify (resource, n, value) SELECT {r}, coalesce(max(n), 1), {v}" + ofResource
 	last       = " WHERE resource = {r} AND n = (SELECT max(n)" + ofResource + ")"
-	// attached is the path through a connection to another database that has attached this one.
+	// attached names the write path that connects to a different database, and reaches the guarded file through ATTACH.
 	attached = "attached"
 )
 
@@ -177,7 +177,9 @@ func (p *Prober) begin(ctx context.Context, purpose string, tokens []fence.Token
 
 type probeTx struct {
 	sqlprobe.SQLTx
-	entered bool // begin has presented tokens; claims that the user's SQL makes are its own to delete
+	// entered means that begin has presented tokens, so Commit must delete them from fence_claim. If the user's SQL
+	// presents a token itself, it must also delete it itself.
+	entered bool
 }
 
 // Run runs a statement. Its count includes the rows that triggers write.

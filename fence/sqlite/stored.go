@@ -8,7 +8,8 @@ import (
 	"github.com/highwater/highwater/fence/internal/sqlguard"
 )
 
-// stored returns the options of a table's earlier installation. A renamed table has the triggers of its old name.
+// stored returns the options of a table's earlier installation. If the table has been renamed since, stored finds that
+// installation by the table's triggers, which keep their old names.
 func stored(ctx context.Context, tx *sql.Tx, table string) (s sqlguard.Stored, err error) {
 	if exists, err := hasTable(ctx, tx, "fence_protected"); !exists {
 		return s, err
@@ -58,7 +59,8 @@ func renamedReportingSQL(table string) string {
 		" COLLATE NOCASE AND instr(sql, " + literal(countPrefix) + ")"
 }
 
-// refusals returns SQL that fails if a script would reset one of a table's options in keep.
+// refusals returns SQL that makes an installation script fail if one of the options in keep is stored for the table
+// with a value other than its default. The script would otherwise reset that option.
 func refusals(table string, keep fence.Keep) (script string) {
 	exempts := func(kind string) string {
 		return "SELECT 1 FROM fence_exemptions WHERE name = " + literal(table) + " AND kind = " + literal(kind)

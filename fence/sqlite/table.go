@@ -65,9 +65,13 @@ type unsafeTrigger struct {
 	effect    fence.Effect
 }
 
-// unsafeTriggers finds a table's unsafe triggers by their text, and errs on the side of reporting a trigger. There are
-// three kinds: an AFTER trigger with RAISE(IGNORE); any trigger with FAIL, also on a table to which changes cascade;
-// and a trigger that is newer than the guard's, which fires first and can violate a constraint under OR FAIL.
+// unsafeTriggers finds the application's triggers that can stop a statement after it has changed a row, but before the
+// guard has checked that row. It judges them by their text, and reports a trigger when in doubt. There are three kinds:
+//
+//   - an AFTER trigger with RAISE(IGNORE);
+//   - any trigger with FAIL, on this table or on a table to which its changes cascade;
+//   - an AFTER trigger that is newer than the guard's. It fires first, and if it violates a constraint in a statement
+//     with OR FAIL, the unchecked change stays.
 func unsafeTriggers(ctx context.Context, q sqlrows.Querier, table string) (all []unsafeTrigger, err error) {
 	type trigger struct {
 		name, text  string

@@ -20,8 +20,8 @@ type guarded struct {
 // rowid is the key of every table except those WITHOUT ROWID.
 const rowid = "_rowid_"
 
-// hasMarkSuffix ends a trigger's error message, to explain why --allow-insert did not exempt a row. Triggers from before
-// v0.4.0 lack it, and are valid.
+// hasMarkSuffix ends a trigger's error message, to explain why --allow-insert did not exempt a row. Triggers from
+// before v0.4.0 lack it, and are still valid.
 const hasMarkSuffix = "; its name has a mark in fence_high_water, or is null"
 
 // triggers returns the table's triggers. BEFORE triggers stop a change that could not be undone. AFTER triggers check
@@ -51,7 +51,9 @@ func (g guarded) triggers() (all []object, exempt []string) {
 	anyClaim := g.rejectIf("TF002 fence: this transaction has shown no token",
 		" WHERE NOT EXISTS (SELECT 1 FROM fence_claim)")
 	setting := " WHERE (SELECT recursive_triggers FROM pragma_recursive_triggers) IS NOT 1"
-	if g.mode == fence.Report { // the row's own check already counts a change without a token
+	// In report mode, omit the test that the transaction has presented any token. The check of each row already counts
+	// a write without a token, which would otherwise be counted twice.
+	if g.mode == fence.Report {
 		anyClaim = ""
 	}
 	if len(g.Operations) > 0 || g.mode == fence.Report && len(g.Columns) == 0 && !g.AllowInsert {
@@ -95,8 +97,9 @@ func (g guarded) changed() string {
 	var tests []string
 	columns := g.Columns
 	if before, after := bind(g.resource, "OLD"), bind(g.resource, "NEW"); before.compares {
-		// OLD.x and NEW.x lack the column's affinity, so a comparison could yield another result than it does
-		// on the stored row. Guard every column that the name is built from instead.
+		// The resource expression contains a comparison. In a trigger, OLD.x and NEW.x lack the column's type affinity,
+		// so the comparison could have a different result than on the stored row. Instead of comparing the old and the
+		// new resource name, require a token if any column that the expression reads has changed.
 		columns = slices.Concat(columns, before.columns)
 	} else {
 		tests = append(tests, "CAST(("+before.sql+"\n) AS TEXT) COLLATE BINARY IS NOT CAST(("+

@@ -1,5 +1,8 @@
-// Package claim explains why a SQL guard did not admit a token, where the guard cannot. The guard cannot see a mark
-// that another transaction has not committed, so only the writer can tell that it is waiting for itself.
+// Package claim adds explanations that only the writer can give to the errors of fenced SQL transactions.
+//
+// For example, it tracks the tokens that this process's open transactions have presented (their claims), to tell when a
+// writer has timed out waiting for another transaction of its own lease. The guard cannot tell, because it does not see
+// the other transaction's uncommitted mark.
 package claim
 
 import (
@@ -61,7 +64,7 @@ func Unsealed(cause error) error {
 	return fmt.Errorf("seal the lease before you run its transactions in parallel: %w", cause)
 }
 
-// ReadOnly adds the reason to the driver's error of a claim in a read-only transaction.
+// ReadOnly adds an explanation to cause, the driver's error for presenting a token in a read-only transaction.
 func ReadOnly(cause error) error {
 	return fmt.Errorf("a fenced transaction cannot be read-only or on a replica, because presenting a token locks its "+
 		"mark; to only read, seal the lease and use an ordinary transaction on the primary: %w", cause)

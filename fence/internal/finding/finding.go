@@ -1,4 +1,5 @@
-// Package finding creates the findings that have a kind.
+// Package finding creates the [fence.Finding] values that have a Kind, such as warnings, so that their text always
+// begins with that kind.
 package finding
 
 import "github.com/highwater/highwater/fence"

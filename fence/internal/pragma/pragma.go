@@ -1,4 +1,5 @@
-// Package pragma decides whether a helper may turn on the pragmas that SQLite's guard needs.
+// Package pragma decides whether fencesqlite.InTx may turn on the pragmas that SQLite's guard needs, or whether they
+// could change what the application's own statements do.
 package pragma
 
 import (
@@ -35,9 +36,12 @@ type Schema struct {
 	guardedTables bool
 }
 
-// Borrows reports whether a helper should turn a pragma on for its transaction, given that [Schema.Refusal] allows it.
-// Only guarded tables need recursive_triggers, but a table's guard can be installed while the helper waits for the
-// write lock. So that pragma stays off only if the application has triggers.
+// Borrows reports whether fencesqlite.InTx should turn a pragma on for the length of one transaction. Call it only if
+// [Schema.Refusal] allows the pragma.
+//
+// It is false only for recursive_triggers in a database where the application has triggers of its own. Otherwise that
+// pragma is turned on even if no table is guarded yet, because a guard can be installed while the transaction waits for
+// the write lock.
 func (s Schema) Borrows(name string) bool { return name != RecursiveTriggers || !s.triggers }
 
 // Refusal returns why only the application may turn a pragma on, or nil if a helper may.
@@ -51,8 +55,11 @@ func (s Schema) Refusal(name string) error {
 	return nil
 }
 
-// schemaQuery takes a database's quoted name, and its name as a parameter. The Python client has the same query.
-// The triggers of fence trace and fence verify come and go while the application runs, and no pragma affects them.
+// schemaQuery reports whether a database has foreign key actions, triggers of the application, and guarded tables.
+// Format it with the database's quoted name, and pass the plain name as its parameter. The Python client has the same
+// query.
+//
+// It ignores the temporary triggers of highwater fence trace and fence verify, which no pragma affects.
 const schemaQuery = `
 WITH triggers AS (
   SELECT tbl_name, name GLOB 'fence_*' AND (sql GLOB '*TF00[1-9] fence*' OR sql GLOB '*fence_claim*'

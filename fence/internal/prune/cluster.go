@@ -36,16 +36,17 @@ func (r *run) listLeases(ctx context.Context) (leases, error) {
 // sampleSize bounds each list of marks that is compared with the cluster's history.
 const sampleSize = 64
 
-// evidence is a sample of the guard's marks, from which check decides whether the cluster has issued them. Marks do not
-// name their issuer, and a raised minimum mark would lock out the holders of any other cluster.
+// evidence is a sample of the guard's marks, from which its method check decides whether the given cluster has issued
+// them all. Pruning raises the minimum mark, which would lock out writers whose tokens come from another cluster. Marks
+// do not name their cluster, so that has to be inferred.
 type evidence struct {
 	least lease.Token
 	live  leases
 
 	highest  Mark
 	lowest   Mark   // the lowest mark that is above the minimum mark, and not of a live lease
-	borrowed []Mark // marks that have the live token of another resource
-	spread   []Mark // an evenly spaced sample: one mark in every 2^thinned
+	borrowed []Mark // marks whose token belongs to a live lease on a different resource
+	spread   []Mark // an evenly spaced sample: every (2^thinned)th mark that was seen
 	thinned  int
 	seen     int
 }
@@ -54,7 +55,9 @@ func (e *evidence) add(m Mark) {
 	if m.Token > e.highest.Token || m.Token == e.highest.Token && m.HasHolder {
 		e.highest = m
 	}
-	if m.Token <= e.least && !m.HasHolder { // set by a raise or an earlier prune
+	// Skip a mark that is not above the minimum mark and has no holder. A raise or an earlier prune has set it, so the
+	// cluster need not have issued its token.
+	if m.Token <= e.least && !m.HasHolder {
 		return
 	}
 	if e.live.byName[m.Resource] != m.Token {

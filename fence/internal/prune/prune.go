@@ -1,13 +1,14 @@
 // Package prune removes old marks from the SQL guards.
 //
-// The floor, or minimum mark, applies only to resources without a mark. Two rules make pruning safe:
+// A guard applies its minimum mark, which this package calls the floor, to resources that have no mark. A prune raises
+// the floor, and removes marks below it. Two rules make that safe:
 //
-//   - A mark is removed only while the floor is above it, so no rejected token becomes valid.
-//   - A live lease whose token is below the floor has a mark. The floor is at most the cluster's last token + 1, read
-//     before the leases are listed, so the listing has every such lease. The transaction that raises the floor gives
-//     each a mark. Marks are removed only while the floor is the one that the listing was made for.
+//   - No rejected token becomes valid: a mark is removed only while the floor is above it.
+//   - No live lease is locked out: the transaction that raises the floor gives a mark to each live lease with a token
+//     below the new floor. The list of those leases is complete, because the floor is at most the cluster's last token
+//   - 1, which is read before the leases are listed. Removal stops if someone else changes the floor.
 //
-// Both rules assume that all writers use one cluster. To check that, a run compares the marks with the cluster's live
+// Both rules assume that all writers use one cluster. To check that, a prune compares the marks with the cluster's live
 // leases, and a sample of them with its history of tokens. It then removes marks in batches, except those of leased
 // resources.
 package prune
@@ -98,8 +99,9 @@ func (r *run) plan(ctx context.Context) (err error) {
 	return nil
 }
 
-// chooseFloor returns the new minimum mark, which is at most the cluster's last token + 1. It is never above the
-// highest mark, which therefore is not pruned: a guard that loses its settings recovers from that mark.
+// chooseFloor returns the new minimum mark, below which marks are pruned. It is at most the cluster's last token + 1.
+// It is also at most the guard's highest mark, so that this mark survives: a guard that loses its settings uses the
+// highest mark in place of the lost minimum mark.
 func (r *run) chooseFloor(ctx context.Context) (lease.Token, error) {
 	live, err := r.listLeases(ctx)
 	if err != nil {
@@ -158,7 +160,7 @@ func (r *run) transact(ctx context.Context, do func(Tx) error) error {
 		err := r.store.Transact(ctx, do)
 		select {
 		case <-ctx.Done():
-			if err != nil { // drivers report a cancellation in different ways
+			if err != nil { // return the context's error, because each driver reports a cancellation differently
 				return ctx.Err()
 			}
 		case <-time.After(time.Since(began)):

@@ -51,8 +51,9 @@ type Store interface {
 
 // Tx is a transaction of a [Store].
 type Tx interface {
-	// RaiseFloor raises the guard's minimum mark, or returns [ErrFloorMoved] unless it currently equals from. Each
-	// resource of keep that has no mark gets from as its mark, or 1, so that it accepts the same tokens as before.
+	// RaiseFloor raises the guard's minimum mark from the value from to the value to. It returns [ErrFloorMoved] if the
+	// minimum mark no longer equals from. Each resource in keep that has no mark gets the old minimum mark (at least 1)
+	// as its own, so that it accepts the same tokens as before.
 	RaiseFloor(ctx context.Context, from, to lease.Token, keep []string) error
 	// Remove locks the guard's minimum mark, and returns [ErrFloorMoved] if it differs from floor. It deletes the named
 	// marks that are below floor and not in use, and returns their number.

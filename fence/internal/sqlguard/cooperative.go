@@ -26,8 +26,9 @@ func checkCooperative(o *fence.TableOptions) error {
 	return checkTexts("writer", o.Writers...)
 }
 
-// Cooperative returns the note about a cooperative guard, and the best level that its database can have. If the
-// database also has guarded tables, the level is ofTables.
+// Cooperative returns the finding that describes a cooperative guard, and the highest enforcement level that its
+// database can have. That level is cooperative, unless the database also has guarded tables (hasTables). It is then
+// ofTables, the level of those tables.
 func Cooperative(hasTables bool, ofTables fence.Level) (fence.Finding, fence.Level) {
 	note := finding.New(fence.Note, fence.KindCooperative, "guard",
 		"a stale token is rejected, but a write without a token is not checked")

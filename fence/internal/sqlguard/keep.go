@@ -16,7 +16,8 @@ const DefaultLockTimeout = 3 * time.Second
 
 // Stored is what an earlier installation has left in the database.
 type Stored struct {
-	// LockTimeout is 0 if there is no guard. The other options are zero unless Found.
+	// These are the stored options. LockTimeout belongs to the whole guard, and is 0 only if there is no guard. The
+	// other options are zero unless Found is set.
 	fence.TableOptions
 	// Found reports that this table, or the cooperative guard, is installed.
 	Found bool
@@ -91,7 +92,8 @@ func (s Stored) Apply(o *fence.TableOptions) error {
 	return CheckOptions(o)
 }
 
-// Explain adds the kept options to the hint of a failed installation, because one of them can be the cause.
+// Explain adds to the hint of a failed installation the options that it has taken over from the earlier installation,
+// as selected by keep. The user did not give those options, but one of them can be the cause.
 func (s Stored) Explain(keep fence.Keep, err error) error {
 	var kept []string
 	for _, option := range all {
@@ -121,15 +123,16 @@ func (s Stored) Compare(after Stored, keep fence.Keep) (r fence.Reconfiguration)
 	return r
 }
 
-// Refusal is a check at the start of an installation's SQL script, which stops the script before it resets a stored
-// option.
+// Refusal is a check at the start of a printed installation script. It stops the script if the database has a stored
+// option that the user did not give, and that the script would reset to its default.
 type Refusal struct {
 	Query   string // returns a row if the script must fail
 	Message string // short enough for an error of MySQL
 }
 
-// Refusals returns a [Refusal] for each option of keep that has an entry in queries. Each query must return a row if
-// the option is stored with a value other than its default.
+// Refusals returns the checks that stop a printed installation script from resetting the options in keep. queries has a
+// query for each option, which must return a row if that option is stored with a value other than its default. Options
+// without a query are not checked.
 func Refusals(keep fence.Keep, queries map[fence.Keep]string) (refusals []Refusal) {
 	for _, option := range all {
 		if query := queries[keep&option.keep]; query != "" {

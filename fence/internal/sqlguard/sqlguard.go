@@ -87,8 +87,11 @@ func Describe(e fence.Exemptions, condition string) (all []string) {
 	return all
 }
 
-// Lower lowers the marks of r that still have the listed token, and returns those marks and the highest of their
-// tokens. The statement minimum takes the new and the old token; named also takes the resource.
+// Lower lowers each mark of r that still has the listed token. It returns the marks that it has lowered, and the
+// highest of their old tokens.
+//
+// minimum and named are UPDATE statements, for the minimum mark and for a resource's mark. Both take the new and the
+// old token as parameters, and named also takes the resource.
 func Lower(ctx context.Context, tx *sql.Tx, r fence.Reset, minimum, named string) (
 	lowered []fence.NamedMark, highest int64, err error,
 ) {

@@ -57,8 +57,11 @@ type Driver struct {
 	Paths []Path // the first path inserts
 	// Create creates the scratch table, unless it has done so already.
 	Create func(ctx context.Context) error
-	// Begin starts a transaction on a connection of its own and presents the tokens. purpose is the name of the path or
-	// another word for the check's own SQL, and empty for the user's SQL. The Tx can be non-nil even after an error.
+	// Begin starts a transaction on a connection of its own and presents the tokens. The Tx can be non-nil even after
+	// an error.
+	//
+	// purpose is empty if the transaction runs the user's SQL. For the conformance check's own SQL, it is the name of
+	// the write path, or a word for the operation.
 	Begin func(ctx context.Context, purpose string, tokens []fence.Token) (Tx, error)
 	// Query returns the first value of one of the check's own queries.
 	Query func(ctx context.Context, s conform.Statement) (string, error)
@@ -71,7 +74,10 @@ type Driver struct {
 }
 
 // Core implements the reads and writes of [conform.Target] and its optional interfaces.
-type Core struct{ driver *Driver } // a pointer, because the probers were released as comparable types
+//
+// The field is a pointer to keep Core comparable. The exported Prober types embed Core, and were released as comparable
+// types.
+type Core struct{ driver *Driver }
 
 // New returns the core for a database.
 func New(d Driver) Core { return Core{&d} }

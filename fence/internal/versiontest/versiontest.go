@@ -1,5 +1,6 @@
-// Package versiontest checks that a SQL guard's routines are those that its version has recorded. It imports only the
-// standard library, because the tests of packages that users import call it.
+// Package versiontest lets tests check that a SQL guard's routines have not changed without a new version number, by
+// comparing their checksums with the recorded checksums. It imports only the standard library, so that it adds no
+// dependency to the public packages whose tests call it.
 package versiontest
 
 import (
