@@ -2,7 +2,7 @@ package durable
 
 import "errors"
 
-// ErrInUse means that another process has locked a data directory. It says nothing about the data.
+// ErrInUse means that another process has locked a data directory. It is no sign that the data is corrupt.
 var ErrInUse = errors.New("is in use by another process")
 
 // A recovery sets a node's files aside in one of these subdirectories of its data directory. It uses OwnLostAndFound if

@@ -8,7 +8,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// maxEventLag is how far an open stream may fall behind, excluding stalls. It spans several faults in a row.
+// maxEventLag is how long an open event stream may take to deliver an event, not counting the time in which the test
+// machine was stalled. It is long enough for several injected faults in a row.
 const maxEventLag = int64(30 * time.Second)
 
 // checkEvents checks that every stream is ordered and complete, and that it agrees with the other streams and
@@ -36,7 +37,9 @@ func checkEvents(x *index, rules Rules, f *findings) {
 func checkEventContent(x *index, e *Record, f *findings) {
 	g := x.byToken[e.Token]
 	switch {
-	case g == nil || e.Event == lease.EventRestored: // nothing to compare; a restore can bring back leases that have ended since the backup
+	case g == nil || e.Event == lease.EventRestored:
+		// Skip an event about an unknown token, which has nothing to be compared with. Also skip a restored event,
+		// because a restore can bring back a lease that has ended since the backup.
 	case e.Holder != g.acquire.first.Holder:
 		f.add("events", evidence{g.acquire.first, e}, "event names the wrong holder for token %d", e.Token)
 	case e.Event == lease.EventGranted:
@@ -81,8 +84,9 @@ func checkEventPairs(events []*Record, f *findings) {
 	}
 }
 
-// checkGrantsDelivered checks that a stream has every grant that was requested after it began. A grant is due
-// once the stream has a larger token, or after maxEventLag.
+// checkGrantsDelivered checks that an event stream has delivered every grant that was requested after the stream began.
+// A missing grant is a violation once the stream has delivered a larger token or, with rules.Availability, after
+// maxEventLag.
 func checkGrantsDelivered(x *index, watch *Record, events []*Record, rules Rules, f *findings) {
 	delivered, largest := map[lease.Token]bool{}, lease.Token(0)
 	for _, e := range events {

@@ -6,15 +6,17 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// checkQueues checks that waiters are granted in order, that a free resource goes to its first waiter, and
-// (I6) that no completed request is still queued. Retries are exempt: they may have lost their place.
+// checkQueues checks that waiters are granted in order, that a free resource goes to its first waiter, and that no
+// request is still queued after its response (invariant I6). It skips the requests that were retried, because a retry
+// can move a request to the end of the queue.
 func checkQueues(x *index, f *findings) {
 	together := requestedTogether(x.records)
 	shown := map[string][]span{} // by resource: the grants of waiters that were seen in its queue
 	for i := range x.records {
 		r := &x.records[i]
-		// Only an acquire without a wait proves that a waiter was passed over, because a wait can time out just as the
-		// resource becomes free.
+		// The reason "queued" means that the resource is free although someone waits for it. That proves a skipped
+		// waiter only if this acquire did not wait itself, because a wait can time out just as the resource becomes
+		// free.
 		if r.Op == OpAcquire && r.Reason == lease.ReasonQueued && r.WaitMs == 0 && !together[r.Name] {
 			f.add("queue", evidence{r}, "%q is free but was not granted to its waiter", r.Name)
 		}
@@ -58,8 +60,8 @@ func requestedTogether(records []Record) map[string]bool {
 	return together
 }
 
-// checkQueueOrder checks that no waiter in a queue record got a resource ahead of an earlier waiter that could have had it.
-// It returns the latest grant among the waiters that were in line for the resource.
+// checkQueueOrder checks that no waiter in queue, a read of a wait queue, was granted the named resource ahead of an
+// earlier waiter that had asked for it too. Of those waiters' grants, it returns the one with the largest token.
 func checkQueueOrder(x *index, queue *Record, name string, f *findings) (last *grant) {
 	for _, holder := range queue.Waiters {
 		a := x.acquires[holder]

@@ -15,7 +15,7 @@ func CheckRising(records []Record) []Violation {
 		first   int64
 	}
 	var f findings
-	// request identifies the attempts of one request.
+	// request returns an identifier that all attempts of one request share.
 	request := func(r *Record) string {
 		if r.Op == OpAcquire {
 			return r.Holder

@@ -6,7 +6,9 @@ import "sort"
 func checkSequences(records []Record, f *findings) {
 	sequences := map[string][]span{}
 	keyed := map[string]*Record{}
-	asked := map[string]int64{} // first attempt by idempotency key; its response may have been lost
+	// asked has, by idempotency key, when the first attempt began. That attempt may have allocated the values even if
+	// its response was lost.
+	asked := map[string]int64{}
 	for i := range records {
 		if r := &records[i]; r.Op == OpNext && r.Key != "" && r.Outcome != Refused {
 			if at, found := asked[r.Key]; !found || r.Invoke < at {

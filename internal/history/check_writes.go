@@ -28,8 +28,8 @@ func checkWrites(records []Record, f *findings) {
 			if r.Over > r.Token {
 				f.add("I7", evidence{r}, "token %d overwrote token %d", r.Token, r.Over)
 			}
-			// Give the span a last value below its token, so that checkIncreasing accepts a holder's further writes
-			// with the same token.
+			// checkIncreasing requires each span to start above the last value of the earlier spans. Use token - 1 as
+			// the last value, so that further writes with the same token are allowed.
 			accepted = append(accepted, span{r.Invoke, r.Return, int64(r.Token), int64(r.Token) - 1, r})
 			versions = append(versions, span{r.Invoke, r.Return, r.Version, r.Version, r})
 		}

@@ -6,11 +6,13 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Effect is what one fault did to the managed leases whose holders were neither disconnected nor revoked.
+// Effect is what one injected fault did to the leases that the Go client was renewing. It leaves out the leases that
+// were revoked, or whose client was disconnected.
 type Effect struct {
 	// Held counts the leases that were live when the fault began, and Lost those that were lost during it.
 	Held, Lost int
-	// Stalled reports that a stall of the machine excused the fault's losses, or could have excused a loss.
+	// Stalled means that the result proves nothing, because the test machine was paused or overloaded. That stall
+	// either explains the lost leases, or would have explained a loss.
 	Stalled bool
 }
 
@@ -23,7 +25,8 @@ func Effects(records []Record) (all []Effect) {
 	return all
 }
 
-// ExcusedLosses counts the lost leases that would violate availability, had the machine not stalled.
+// ExcusedLosses counts the lost leases that the check of availability has not reported as violations, only because the
+// test machine was paused or overloaded at the time.
 func ExcusedLosses(records []Record) (n int) {
 	x, outages := indexHolds(records), FindOutages(records)
 	for _, h := range x.holds {
@@ -34,7 +37,8 @@ func ExcusedLosses(records []Record) (n int) {
 	return n
 }
 
-// indexHolds indexes only the managed leases, and what can end them.
+// indexHolds builds an index of only the leases that the Go client renews, and of the events that can end them: faults,
+// stalls of the machine, revocations and restores.
 func indexHolds(records []Record) *index {
 	var relevant []Record
 	for _, r := range records {

@@ -23,7 +23,8 @@ func FindOutages(records []Record) (all Outages) {
 			}
 		}
 	}
-	successes = append(successes, last) // ends an outage from which the cluster did not recover
+	// Treat the end of the history as a success, so that an outage that lasts until then is found too.
+	successes = append(successes, last)
 	slices.Sort(successes)
 	for i := 1; i < len(successes); i++ {
 		if from, to := successes[i-1], successes[i]; to-from > nanos(100) {

@@ -16,7 +16,8 @@ func Parse(value string) (int64, bool) {
 	if err != nil || math.Abs(f) > 1<<53 {
 		return 0, false
 	}
-	// Parsing rounds and conversion truncates. Neither lost anything if the significant digits are the same.
+	// ParseFloat may have rounded the value, and int64 drops any fraction. The value is exactly n only if both have the
+	// same significant digits.
 	n := int64(f)
 	mantissa, _, _ := strings.Cut(strings.ToLower(value), "e")
 	digits := strings.Replace(mantissa, ".", "", 1)

@@ -41,7 +41,8 @@ type File struct {
 // FromEnvironment returns the path in Variable, or "".
 func FromEnvironment() string { return textfile.CleanSetting(os.Getenv(Variable)) }
 
-// Open reads the file for the first time. The error names field, and not the path, which may be a misplaced key.
+// Open reads the file at path for the first time. field is the name of the setting, for errors. An error never contains
+// path, because a user may have put the API key itself there by mistake.
 func Open(field, path string) (*File, error) {
 	f := &File{readAt: time.Now()}
 	var err error

@@ -17,8 +17,9 @@ import (
 	"github.com/highwater/highwater/internal/quorum"
 )
 
-// Agree waits until all running nodes have applied the same entry, and compares their digests and then their states. It
-// checks nothing unless a majority is running.
+// Agree checks that the running nodes have not diverged. It waits until they have applied the same log entry, and
+// compares the running hashes (digests) that they report, and then checksums of their whole states. It checks nothing
+// unless a majority is running.
 func (c *Cluster) Agree(ctx context.Context) error {
 	if err := c.agree(ctx, "logs", func(i int) (uint64, string, error) {
 		v, err := c.View(ctx, i)
@@ -92,7 +93,7 @@ func (c *Cluster) stateChecksum(ctx context.Context, i int) (index uint64, sum s
 	if _, err := io.ReadFull(resp.Body, prefix); err != nil {
 		return 0, "", err
 	}
-	header := make([]byte, min(binary.BigEndian.Uint32(prefix[5:]), 1<<20)+8) // with its checksum
+	header := make([]byte, min(binary.BigEndian.Uint32(prefix[5:]), 1<<20)+8) // the header and its 8-byte checksum
 	if _, err := io.ReadFull(resp.Body, header); err != nil {
 		return 0, "", err
 	}

@@ -70,11 +70,12 @@ func (d *Disk) mount() error { return execute("mount", "-o", "loop", d.image(), 
 
 // Forget drops the disk's page cache. The disk must not be in use.
 //
-// Any process that has created a private mount namespace keeps the file system mounted there. Then umount writes
-// nothing back, and mounting the same image returns the same file system, with its cache and its errors. So Forget
-// syncs first, and mounts a copy of the image.
+// Unmounting and mounting again is not enough. Any process that has created a private mount namespace keeps the file
+// system mounted there. umount then writes nothing back, and mounting the same image returns the same file system, with
+// its cache and its errors. So Forget syncs first, and mounts a copy of the image.
 func (d *Disk) Forget() error {
-	_ = execute("sync", "-f", d.dir) // like umount, sync writes only what the disk still accepts
+	// Ignore an error: after CutPower the disk accepts no writes, and the unsynced data is meant to be lost.
+	_ = execute("sync", "-f", d.dir)
 	if err := execute("umount", d.dir); err != nil {
 		return err
 	}

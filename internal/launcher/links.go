@@ -84,7 +84,8 @@ func Throttle(l *Links, node string, bitsPerSecond int64) {
 	l.change(func() { l.throttled[node] = &throttledLink{bitsPerSecond: bitsPerSecond} })
 }
 
-// transmit waits for as long as size bytes occupy the thin links between two nodes.
+// transmit sleeps for as long as sending size bytes takes within the bandwidth limits of the two nodes, including the
+// wait for data that was sent earlier. Without a limit from Throttle, it returns at once.
 func (l *Links) transmit(from, to string, size int) {
 	l.mu.Lock()
 	done := time.Now()
@@ -229,7 +230,7 @@ func (l *Links) copy(to, from net.Conn, fromNode, toNode string) {
 	broken := false
 	for p := range pieces {
 		if broken {
-			continue // discard the data until the reading goroutine stops
+			continue // a write has failed, so only drain the channel until the reader above stops
 		}
 		delay := l.pass(fromNode, toNode)
 		time.Sleep(time.Until(p.at.Add(delay))) // delay the data, as a slow link does

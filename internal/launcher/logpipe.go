@@ -48,8 +48,9 @@ func newLogPipe(path string) (*logPipe, error) {
 func (p *logPipe) block() (unblock func()) {
 	p.blocked.Lock()
 	var filler sync.WaitGroup
-	// The filler is NULs, which are not copied to the log. A pipe holds 16 pages, and a read in progress takes 32 KiB.
-	// Draining many more pages would outlast the time for a repair on a busy machine.
+	// Fill the pipe with NUL bytes, which are not copied to the log. 32 pages are enough: a pipe holds 16, and a read
+	// in progress takes another 32 KiB. With many more, draining the pipe on a busy machine would take longer than a
+	// test allows for ending the fault.
 	filler.Go(func() { _, _ = p.in.Write(make([]byte, 32*os.Getpagesize())) })
 	return func() {
 		p.blocked.Unlock()

@@ -21,7 +21,8 @@ type Limit struct {
 // All lists the limits. Several can have the same label.
 var All []Limit
 
-// The limits. Their errors can be stored as results of a batch, so the texts follow the rule of package storedtext.
+// The limits. Never change their texts: the errors can be stored in the replicated state as results of a batch, so all
+// versions must produce the same bytes. See package storedtext.
 var (
 	Leases       = define("leases", storedtext.LeaseLimit)
 	Sequences    = define("sequences", storedtext.SequenceLimit)
@@ -51,8 +52,9 @@ func (l Limit) Reached(retry time.Duration, args ...any) *lease.Error {
 	return &lease.Error{Code: lease.CodeTooBusy, Limit: l.Label, Detail: fmt.Sprintf(l.format, args...), RetryAfter: retry}
 }
 
-// Restore sets the label of an error that was forwarded or stored. The released encoding has no field for the label,
-// and a new field would need a feature level, after which a cluster could not be rolled back.
+// Restore sets e.Limit, the label for metrics, by recognizing the text of a too-busy error that another node has
+// forwarded or stored. The encoding of errors has no field for the label. Adding one would need a new format version
+// (feature level), after which a cluster could not be rolled back.
 func Restore(e *lease.Error) {
 	if e.Code != lease.CodeTooBusy {
 		return

@@ -20,7 +20,7 @@ const Limit = 2 << 20
 const (
 	// patience is how long a caller waits for the destination.
 	patience = time.Second
-	// fastWrite is the most that a write may take to count as the end of the destination's stall.
+	// fastWrite decides when a stalled destination has recovered: as soon as a write takes at most this long.
 	fastWrite = 100 * time.Millisecond
 	// reportInterval separates reports of dropped lines while the destination cannot keep up.
 	reportInterval = 10 * time.Second
@@ -46,7 +46,7 @@ type Writer struct {
 	queued   int           // bytes in queue
 	writing  int           // lines being written
 	idle     chan struct{} // closed when the background goroutine exits; nil if none is running
-	stalled  bool          // WriteAndWait has timed out, and no write has been prompt since
+	stalled  bool          // WriteAndWait has timed out, and no write has taken under fastWrite since
 	failing  bool          // the last write failed
 	reported int64         // the value of dropped at the last report
 	reportAt time.Time
@@ -86,8 +86,9 @@ func (w *Writer) Write(lines []byte) (int, error) {
 	return len(lines), nil
 }
 
-// WriteAndWait buffers lines and waits until they are written, for at most a second. After such a timeout, it does
-// not wait until the destination has recovered. Lines whose caller is waiting may exceed [Limit].
+// WriteAndWait buffers lines and waits until they are written, for at most a second. After such a timeout, later calls
+// return without waiting, until the destination has recovered. A call that waits drops no lines, even if the buffer
+// then exceeds [Limit].
 func (w *Writer) WriteAndWait(lines []byte) {
 	if len(lines) == 0 {
 		return

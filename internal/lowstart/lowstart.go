@@ -17,8 +17,8 @@ func Refusal(lowest lease.Token) *lease.Error {
 	return e
 }
 
-// Restore sets LowestStart in a refusal that was read from the encoding in which nodes store and forward errors. That
-// encoding lacks the field, and adding it would need a feature level.
+// Restore sets e.LowestStart from the text of a [Refusal] that another node has stored or forwarded. The encoding of
+// errors lacks that field, and adding it would need a new format version (feature level) for the whole cluster.
 func Restore(e *lease.Error) {
 	if e.Field != "start" || e.LowestStart != 0 {
 		return

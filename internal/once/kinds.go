@@ -6,17 +6,18 @@ import (
 	"strings"
 )
 
-// Description says what a record stands for. A record is a lease that stores a fact, such as the success of a run,
-// instead of protecting work.
+// Description describes a record, for showing it to users. A record is a lease that stores a fact, such as the success
+// of a run of lock --once, instead of protecting work.
 //
-// The record of a named run has Job and Run. Any other record has all fields but Run, and its writer has put them in
-// the field "record" of the lease's metadata. The texts from the metadata are untrusted.
+// For the record of such a run, only Job and Run are set, from the lease's name. For any other record, all fields but
+// Run are set, from the field "record" of the lease's metadata. Any client can write that metadata, so those texts are
+// untrusted.
 type Description struct {
 	Job     string `json:"job"` // the job's resource
 	Run     string `json:"-"`
 	Label   string `json:"label"`
-	Purpose string `json:"purpose"` // what the record does while it exists
-	Removal string `json:"removal"` // what revoking the record does
+	Purpose string `json:"purpose"` // a text that tells users what effect the lease has while it exists
+	Removal string `json:"removal"` // a text that tells users what happens if they revoke the lease
 }
 
 var recordName = regexp.MustCompile(`^(.+)/\.done/([^/]+)$`)

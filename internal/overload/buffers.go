@@ -148,7 +148,8 @@ func (b *buffers) startSweeping() {
 	}()
 }
 
-// findStalled returns the stalled holders of memory, and whether memory is still short. If not, the sweep ends.
+// findStalled returns the connections that hold reserved memory while their client is stalled, and whether memory is
+// still short. If it is not, findStalled also clears b.sweeping, and the caller must stop evicting.
 func (b *buffers) findStalled() (stalled []*conn, short bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -36,14 +36,14 @@ func monotonic() int64 { return int64(time.Since(started)) + 1 }
 // conn measures how long its client keeps the server waiting.
 type conn struct {
 	net.Conn
-	socket  net.Conn // Conn without TLS, whose Close can block
+	socket  net.Conn // the connection below TLS; closing it never blocks, unlike closing a TLS connection
 	limiter *Limiter
 	unread  []byte // the start of a request; see [Socket.ReturnToHTTP]
 
 	state            atomic.Int32 // an http.ConnState
 	reading, writing atomic.Int64 // when the call in progress began, or zero
-	// stalled and moved are the nanoseconds in finished calls and the bytes transferred, since the last change of
-	// state or progress.
+	// stalled is the nanoseconds spent in finished reads and writes, and moved is the bytes that they transferred. Both
+	// restart from zero when the connection changes its state, or moved reaches progressBytes.
 	stalled, moved    atomic.Int64
 	header            atomic.Pointer[Reservation]
 	evicted, timedOut atomic.Bool
@@ -183,8 +183,9 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	return c.Conn.SetWriteDeadline(t)
 }
 
-// noteInterruption records whether a deadline has already passed. It ignores the removal of a deadline, which can
-// precede the return of the interrupted call.
+// noteInterruption sets interrupted if the server is setting a deadline in the past, which it does to interrupt a read
+// or write. A future deadline clears the flag. Removing the deadline does not, because the interrupted call may not
+// have returned and read the flag yet.
 func noteInterruption(interrupted *atomic.Bool, deadline time.Time) {
 	if !deadline.IsZero() {
 		interrupted.Store(time.Until(deadline) <= 0)
@@ -198,7 +199,8 @@ func (c *conn) reportTimeout(err error, limit Limit, detail string) {
 	}
 }
 
-// evict interrupts a stalled transfer, and reports whether this is the first time. An upload can still get a response.
+// evict interrupts the connection of a stalled client, and reports whether this is its first eviction. If the client
+// was sending a body, only the read fails, so that the handler can still respond. Otherwise the connection is closed.
 func (c *conn) evict() bool {
 	first := !c.evicted.Swap(true)
 	if c.writing.Load() != 0 || c.awaitsHeader() {
@@ -218,17 +220,19 @@ func (c *conn) abort() {
 	c.limiter.conns.remove(c)
 }
 
-// CloseWrite lets a tunnel pass on a half-close. Without it, httputil.ReverseProxy would end both directions.
+// CloseWrite closes only the sending side, so that a tunnel such as a WebSocket can forward a half-close from the
+// service. Without this method, httputil.ReverseProxy would close both directions.
 //
-// Reads then fail after a short silence. The other end has usually closed completely, and an idle client would occupy
-// one of the limited connections forever.
+// From then on, a read fails if the client is silent for halfClosedSilence. The service has usually closed its
+// connection completely, and an idle client would otherwise occupy one of the limited connections forever.
 func (c *conn) CloseWrite() error {
 	half, ok := c.Conn.(interface{ CloseWrite() error })
 	if !ok {
 		return errors.ErrUnsupported
 	}
 	c.halfClosed.Store(true)
-	_ = c.Conn.SetReadDeadline(time.Now().Add(halfClosedSilence)) // for a read in progress
+	// Apply the limit to a read that is already blocked, too.
+	_ = c.Conn.SetReadDeadline(time.Now().Add(halfClosedSilence))
 	return half.CloseWrite()
 }
 

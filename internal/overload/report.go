@@ -16,7 +16,7 @@ const (
 	LongRequests  Limit = "long_requests"  // Park refused a request
 	RequestMemory Limit = "request_memory" // Reserve refused a request
 	SlowClient    Limit = "slow_client"    // a stalled client lost its buffer to another request
-	HeaderTimeout Limit = "header_timeout" // includes the TLS handshake
+	HeaderTimeout Limit = "header_timeout" // the TLS handshake or the request's headers took too long
 	HeaderSize    Limit = "header_size"
 	BodyTimeout   Limit = "body_timeout"
 	WriteTimeout  Limit = "write_timeout"
@@ -71,7 +71,7 @@ func (r *reporter) Reached(limit Limit, detail string, args ...any) {
 		return
 	}
 	level := hclog.Warn
-	if limit == IdleTimeout { // routine for a client that has nothing to do
+	if limit == IdleTimeout { // log at a lower level, because it is normal for an unused connection to time out
 		level = hclog.Debug
 	}
 	args = append([]any{"limit", string(limit), "times", times, "detail", detail}, args...)

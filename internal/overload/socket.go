@@ -35,9 +35,11 @@ func (s Socket) End() (crowded bool) {
 	return c.limiter.conns.crowded.Load()
 }
 
-// ReturnToHTTP gives the connection back to its server once a request begins to arrive. Until then it is idle, and
-// closes if ctx ends: the server would allow it only the short time of a new connection. If the result is false, the
-// caller must close the connection.
+// ReturnToHTTP hands the connection back to the HTTP server, and reports whether it did. If not, the caller must close
+// the connection.
+//
+// It first waits for the start of the next request, for up to the server's idle timeout or until ctx ends. The server
+// would treat the connection as new, and allow it only the short timeout for headers.
 func (s Socket) ReturnToHTTP(ctx context.Context) bool {
 	c := s.conn
 	c.setState(http.StateIdle)
@@ -51,7 +53,8 @@ func (s Socket) ReturnToHTTP(ctx context.Context) bool {
 	}
 	c.unread = start[:n]
 	once := &returned{conn: c, addr: c.LocalAddr()}
-	_ = s.server.Serve(once) // always fails, and leaves the connection running
+	// Serve accepts the one connection, starts a goroutine for it, and then returns the error of its next Accept.
+	_ = s.server.Serve(once)
 	return once.conn == nil
 }
 

@@ -1,7 +1,8 @@
 package overload
 
-// CloseStalledReaders closes each connection whose client has kept the server waiting for data for as long as an
-// eviction takes. Connections that wait to send a response stay open.
+// CloseStalledReaders closes each connection on which the server has been waiting to read for at least connectionGrace,
+// the time after which a stalled connection may be evicted. Connections on which it is waiting to write a response stay
+// open.
 func (l *Limiter) CloseStalledReaders() {
 	var stalled []*conn
 	now := monotonic()

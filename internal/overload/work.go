@@ -6,8 +6,9 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// smallRequest is the largest body, in bytes, that counts as a small request, for which memory is set aside. The
-// clients' batches of renewals fit.
+// smallRequest is the largest body, in bytes, of a request that counts as small. Small requests have their own share of
+// the memory for executing requests, so that large requests cannot delay them. It is large enough for the batches of
+// renewals that the clients send.
 const smallRequest = 64 << 10
 
 // work is the budget for requests that have arrived and are being decoded or executed. No client can delay such

@@ -13,8 +13,8 @@ const (
 	Prefix = Plain + "."
 )
 
-// encoding needs no escapes in a URL, because tools disagree about decoding escapes. It also hides a colon, which would
-// end the user.
+// encoding encodes a lease's name for the user part of a URL. Its output needs no percent-escapes, which tools decode
+// inconsistently, and has no colon, which would start the password.
 var encoding = base64.RawURLEncoding
 
 // For returns the user that names a lease.

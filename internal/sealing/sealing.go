@@ -1,4 +1,5 @@
-// Package sealing lets the lock command replace the Go client's time limit for a seal.
+// Package sealing lets the command highwater lock apply its own time limit to a seal, in place of the Go client's,
+// without adding to the client's public API.
 package sealing
 
 import "context"

@@ -20,7 +20,8 @@ func Quote(text string) string {
 // invisible has the characters that a terminal or package printable would not show as they are.
 var invisible = regexp.MustCompile(`[\p{Cf}\p{Zl}\p{Zp}]+`)
 
-// Visible rewrites a word in single quotes, so that it means the same after it was printed and copied.
+// Visible takes a single-quoted shell word, and replaces each invisible character in it by a printf substitution that
+// produces the character. The word then keeps its meaning when it is printed and copied from a terminal.
 func Visible(word string) string {
 	return invisible.ReplaceAllStringFunc(word, func(text string) string {
 		var octal []byte

@@ -10,8 +10,10 @@ var (
 	SkipQuietPeriod func(config any)
 	// RenewNow renews everything that a *client.Client holds, so that its holders learn of any loss.
 	RenewNow func(ctx context.Context, client any)
-	// OpenSockets makes a *client.Client try to open a socket to each endpoint, as if it were busy.
+	// OpenSockets makes a *client.Client try to open a WebSocket to each endpoint now. A client normally does that only
+	// when it sends many requests.
 	OpenSockets func(client any)
-	// MarkPooled makes a *client.Held report the slot that its resource's name ends in, if any.
+	// MarkPooled makes a *client.Held behave as if it had been acquired from a pool, so that it reports the slot number
+	// at the end of its resource's name, if there is one.
 	MarkPooled func(held any)
 )

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// isolate runs its arguments in new namespaces, after the commands in $ISOLATED_SETUP. go list first downloads what the
-// binary needs.
+// isolate is a shell script that runs its arguments in new namespaces without network access, after the commands in
+// $ISOLATED_SETUP. It runs go list first, outside them, to download the modules that building highwater needs.
 const isolate = `go list -C "$ISOLATED_ROOT" -deps ./cmd/highwater > /dev/null
 exec unshare --map-root-user --net --pid --mount-proc --kill-child sh -ec '
 	ip link set lo up

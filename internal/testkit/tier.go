@@ -39,6 +39,6 @@ func ByTier[T any](t testing.TB, quick, ci, slowest T) T {
 	return ci
 }
 
-// Partial records that a quick test leaves out a part that CI runs. CI then runs the test again, which it does for no
-// other quick test that has passed.
+// Partial records that a test has left out some of its cases because it runs under -short. CI first runs all tests with
+// -short, and then reruns without that flag only the tests that were skipped or have called Partial.
 func Partial(t testing.TB) { t.Attr("tier", "partial") }

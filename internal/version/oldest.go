@@ -6,7 +6,8 @@ import (
 )
 
 // Oldest is the oldest release that may run together with this one, as a node, command or proxy. Raise it only when
-// keeping it would take code. It does not limit stored data, which opens whichever release wrote it, nor clients.
+// staying compatible with that release would need extra code. It does not limit stored data, which this release opens
+// whichever release wrote it, and it does not limit client libraries.
 const Oldest = "v0.18.0"
 
 // UpgradeAdvice names the two ways to upgrade a cluster that is older than Oldest.

@@ -18,7 +18,8 @@ func (c *Cluster) UseFlags(i int, binary string, flags ...string) {
 	for _, flag := range flags {
 		script += " " + shell.Quote(flag)
 	}
-	// A concurrent fork would hold the file open for writing, and executing it would then fail.
+	// Block forks while the script is written. A forked child would inherit the open file, and executing a file that is
+	// open for writing fails (ETXTBSY).
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
 	testkit.Must(c.t, os.WriteFile(path, []byte(script), 0o755))

@@ -21,7 +21,7 @@ func Compare(b *testing.B, rows int, unguarded, guarded func() error) {
 		}
 		return took
 	}
-	run() // an untimed first run creates what the later runs find
+	run() // warm up: the first run creates rows and marks, so it is not timed
 	var without, with time.Duration
 	for b.Loop() {
 		took := run()

@@ -67,5 +67,5 @@ func (c *connection) send(kind byte, stream uint32, payload ...uint32) {
 	for _, word := range payload {
 		frame = binary.BigEndian.AppendUint32(frame, word)
 	}
-	_, _ = c.Write(frame) // a failure ends the request too
+	_, _ = c.Write(frame) // if the write fails, the connection is broken, which also ends the request
 }

@@ -18,7 +18,8 @@ import (
 func Command(t testing.TB, env []string, args ...string) *exec.Cmd {
 	t.Helper()
 	path := "PATH=" + filepath.Dir(Current(t)) + ":" + os.Getenv("PATH")
-	// In the slow tier, one command may repeat a suite for each release while other stages share the cores.
+	// Allow three times as long in the slow tests (build tag slow). There, one command may run a test suite once for
+	// each release, while other tests compete for the CPU.
 	ctx, cancel := context.WithTimeout(t.Context(), testkit.ByTier[time.Duration](t, 5, 5, 15)*testkit.Patience)
 	t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)

@@ -10,15 +10,18 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-// recordInto is set by scripts/record-releases, which packs what it finds there into this package's testdata.
+// recordInto is the directory in which tests save the files that a release writes. It is empty, except under
+// scripts/record-releases, which packs that directory into this package's testdata.
 var recordInto = os.Getenv("HIGHWATER_RECORD")
 
 var recording sync.Mutex
 
-// Stored returns a temporary directory with the files of a subject, such as "sqlite", as a release wrote them.
+// Stored returns a temporary directory with the files that the release at commit has written for a subject, such as
+// "sqlite". It unpacks them from testdata/SUBJECT.tar.xz.
 //
-// They come from testdata/SUBJECT.tar.xz. Only under scripts/record-releases is the release built, and record called to
-// write them into the empty directory dir, which ends the test. The script runs the tests named TestStored…OfARelease….
+// scripts/record-releases creates those archives, by running the tests named TestStored…OfARelease…. Under that script,
+// Stored builds the release, calls record to write the files into the empty directory dir, and then skips the rest of
+// the test.
 func Stored(t testing.TB, subject, commit string, record func(binary, dir string)) string {
 	t.Helper()
 	testkit.Requires(t, "tar", "xz")
@@ -34,7 +37,7 @@ func Stored(t testing.TB, subject, commit string, record func(binary, dir string
 	testkit.Must(t, os.Mkdir(dir, 0o700))
 	record(binary, dir)
 
-	recording.Lock() // several tests can share a subject
+	recording.Lock() // parallel tests can record the same subject, and so write to the same directory
 	defer recording.Unlock()
 	kept := filepath.Join(recordInto, subject)
 	testkit.Must(t, os.RemoveAll(filepath.Join(kept, commit)))

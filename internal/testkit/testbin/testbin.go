@@ -30,7 +30,8 @@ const OldestCommit = "b972c22"
 // Supported are the Releases that may run beside this checkout. Tests build no others.
 var Supported = Releases[slices.Index(Releases, OldestCommit):]
 
-// Opened returns the Releases whose stored files this tier opens: all in the slow tier, and else the first and the latest.
+// Opened returns the Releases whose stored data a test should open. That is all of them in the slow tests (build tag
+// slow), and otherwise only the first and the latest.
 func Opened(t testing.TB) []string {
 	ends := []string{Releases[0], Latest()}
 	return testkit.ByTier(t, ends, ends, Releases)
