@@ -36,8 +36,8 @@ func findKey(keys *auth.Keys, r *http.Request) (_ *auth.Key, subject string, _ e
 	return keys.Authenticate(r.Context(), strings.TrimSpace(secret))
 }
 
-// tokenLapsed reports whether the request has a token that no longer stands for q.key: it has expired, its issuer has
-// withdrawn the signing key, or a more specific line now applies.
+// tokenLapsed reports whether the request's identity token no longer authenticates as q.key. That happens if the token
+// has expired, its issuer has withdrawn the signing key, or a more specific line of the auth file now matches it.
 func (q *request) tokenLapsed() bool {
 	if q.subject == "" {
 		return false

@@ -58,7 +58,7 @@ type Authority interface {
 	ListSequences(ctx context.Context, p lease.Page, stale bool) ([]lease.Sequence, bool, time.Duration, error)
 	// GetFloor returns the token floor.
 	GetFloor(ctx context.Context) (lease.Floor, error)
-	// RaiseFloor makes new tokens exceed a number, and returns when grants resume.
+	// RaiseFloor makes new tokens exceed r.AtLeast. It returns once the cluster is granting leases again.
 	RaiseFloor(ctx context.Context, r lease.FloorRequest) (lease.Floor, error)
 	// AddNode adds a member, and returns the cluster's ID. RemoveNode removes one. MoveLeader transfers leadership to a
 	// node, or to any other node if to is empty, and returns once that node leads.

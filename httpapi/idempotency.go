@@ -20,7 +20,7 @@ func (q *request) idempotencyKey(path string, body any) (lease.Key, error) {
 	}
 	b := newBuffer()
 	defer b.free()
-	for _, part := range []string{q.Method, path, q.query.Encode()} { // Encode sorts
+	for _, part := range []string{q.Method, path, q.query.Encode()} { // Encode sorts the query parameters
 		b.b = append(append(b.b, part...), 0)
 	}
 	var err error

@@ -61,7 +61,7 @@ func (q *request) reserve(n int64) (err error) {
 	return err
 }
 
-// startBatch waits for the memory to decode and execute the batch in q.body.
+// startBatch reserves the memory to decode and execute the batch in q.body, and waits if that much is not free.
 func (q *request) startBatch() (err error) {
 	operations := min(bytes.Count(q.body.b, []byte{'{'}), lease.MaxOperations)
 	cost := len(q.body.b)*costPerBatchByte + operations*costPerOperation

@@ -35,8 +35,8 @@ type route struct {
 	serve        func(*request) error
 }
 
-// newRoute defines a route from a pattern such as "GET /v1/leases/{name}". Every request passes through the steps
-// below: parse, authorize, call, audit and respond.
+// newRoute defines a route from a pattern such as "GET /v1/leases/{name}". Every request passes through these steps:
+// parse, authorize, call, audit and respond.
 func newRoute[Req, Res any](pattern string, allowed permission[Req], op operation[Req, Res]) route {
 	method, path, _ := strings.Cut(pattern, " ")
 	if allowed == nil || method != http.MethodGet && op.audit == nil {

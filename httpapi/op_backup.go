@@ -35,7 +35,8 @@ var backup = operation[bool, none]{
 			return none{}, nil
 		}
 		err := q.api.authority.Backup(q.Context(), to, stale)
-		// Write the audit line here instead of in an audit function, which would not run after the panic below.
+		// Write the audit line here instead of in an audit function. A backup that fails midway panics to abort the
+		// connection, and an audit function would then not run.
 		if q.api.audit != nil {
 			q.audit(Change{Action: "backup"}, err)
 		}

@@ -24,8 +24,8 @@ const (
 	// A stream ends after unreadyChecks consecutive failed readiness checks, which outlasts an ordinary election.
 	readyInterval = 250 * time.Millisecond
 	unreadyChecks = 4
-	// A write that blocks for slowReader ends the stream with a "cut" event. After stuckReader, the connection is
-	// closed without one.
+	// If a write to the client blocks for slowReader, the stream ends with a "cut" event, which gives the reason. If a
+	// write blocks for stuckReader, the connection is closed without that event.
 	slowReader  = 10 * time.Second
 	stuckReader = 30 * time.Second
 	// eventBatch is how many events are written at once. At up to 2 KiB each, it bounds a stream's memory.

@@ -30,7 +30,8 @@ var inspectRoutes = []route{
 	newRoute("GET /v1/inspect/slots/{name}", anyKey, listSlots),
 }
 
-// callInspect returns a call that runs read on the node's local state, and reports the state's age.
+// callInspect returns the call function of an /v1/inspect route. That function runs read on the node's local state, and
+// reports the state's age in a response header.
 func callInspect[Req any](read func(*request, Req, inspect.State) any) func(*request, Req) (any, error) {
 	return func(q *request, r Req) (any, error) {
 		node, ok := q.api.authority.(inspectable)

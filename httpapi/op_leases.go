@@ -176,7 +176,7 @@ var release = operation[lease.ReleaseRequest, wire.Released]{
 		q.audit(Change{Action: "release", Resources: []string{r.Resource}, Token: r.Token, Replayed: res.Replayed}, err)
 	},
 	respond: func(lease.ReleaseRequest, wire.Released) (int, any) {
-		return http.StatusOK, wire.Released{Released: true} // a constant needs no allocation
+		return http.StatusOK, wire.Released{Released: true} // a constant, because returning the result would allocate
 	},
 }
 
@@ -261,7 +261,9 @@ var getToken = operation[lease.Token, wire.Token]{
 		info, age, err := q.api.authority.GetToken(q.Context(), t, q.stale)
 		setAge(q.w, q.stale, age)
 		granted := len(info.Resources)
-		if granted > 0 { // a forgotten token has no resources, and every API key may read it
+		// A token whose history the cluster has dropped lists no resources. It then has no minimum hold to report, and
+		// every API key may read it.
+		if granted > 0 {
 			info.MinHoldRemaining = q.minHoldOf(t)
 		}
 		info.Resources = slices.DeleteFunc(info.Resources, func(r string) bool { return !q.key.May(auth.Read, r) })

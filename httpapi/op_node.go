@@ -40,7 +40,7 @@ type StoredResumer interface {
 // PauseRecorder is a [Resumer] that remembers the sequences which applications have asked for during a pause.
 type PauseRecorder interface {
 	Resumer
-	// NoteRefusedStart is called for each start of a sequence that [PauseChecker] has refused.
+	// NoteRefusedStart is called for each request to start a sequence that was refused because of the pause.
 	NoteRefusedStart(name string)
 	GetPause() lease.Pause
 	// CheckResume returns why the node must stay paused, or nil. It is called before Resume. A request with

@@ -76,7 +76,8 @@ func (b *buffer) free() {
 
 func isRead(r *http.Request) bool { return r.Method == http.MethodGet || r.Method == http.MethodHead }
 
-// readInput validates what all routes have in common, and reads the body.
+// readInput validates the consistency parameter and the Idempotency-Key header, and reads the body unless the route
+// streams it.
 func (q *request) readInput(streamsBody bool) error {
 	consistency := q.query.Get("consistency")
 	if q.stale = consistency == "stale"; q.query.Has("consistency") && !q.stale && consistency != "linearizable" {

@@ -125,8 +125,8 @@ func (s *socket) read(messages chan<- *buffer) {
 	}
 }
 
-// retireIfIdle calls retire, which ends the socket, once the socket is idle. That takes between half of idleTimeout and
-// all of it without a request.
+// retireIfIdle calls retire, which ends the socket, once a whole polling interval has passed without a request. The
+// interval is half of idleTimeout, so a socket is never idle for longer than idleTimeout.
 func (s *socket) retireIfIdle(wanted context.Context, retire func()) {
 	for ticks := time.Tick(s.api.socketIdle); ; {
 		select {
@@ -187,7 +187,8 @@ func (s *socket) WriteHeader(status int) {
 	s.response.b = wire.AppendSocketResponse(s.response.b[:0], status, s.header)
 }
 
-// Write implements http.ResponseWriter. Every write's handler calls WriteHeader first.
+// Write implements http.ResponseWriter. It sends no implicit status, because every handler that a socket can reach
+// calls WriteHeader first.
 func (s *socket) Write(b []byte) (int, error) {
 	s.response.b = append(s.response.b, b...)
 	return len(b), nil

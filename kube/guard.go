@@ -98,7 +98,8 @@ func (g *guard) verify(ctx context.Context, token fence.Token) (c claim, err err
 	case d.kind != restricted:
 		return c, err
 	}
-	return c, g.awaitFenced(ctx, c, -1) // token -1 is stale even if there is no mark yet
+	// Test the policy that checks the shared mark. It must reject the token -1, even if there is no mark yet.
+	return c, g.awaitFenced(ctx, c, -1)
 }
 
 // raise sets the guard's shared mark to c's token, and returns when the API server's cache has the new mark.
@@ -115,8 +116,8 @@ func (g *guard) raise(ctx context.Context, c claim) error {
 	return g.explain(err, c)
 }
 
-// explain adds the cluster and the likely repair to an error about the shared mark. It wraps no Forbidden or NotFound,
-// which a caller would take for the status of its own object.
+// explain adds the API server's address and the likely repair to an error from checking or raising the guard's shared
+// mark. It does not wrap a Forbidden or NotFound error, which a caller would mistake for the status of its own object.
 func (g *guard) explain(err error, c claim) error {
 	switch {
 	case err == nil:
@@ -136,7 +137,8 @@ func (g *guard) whoAmI(ctx context.Context) (string, error) {
 	_, err := g.call(ctx, http.MethodPost, g.url("apis/authentication.k8s.io/v1/selfsubjectreviews"), body, nil, &review)
 	user := review.Status.UserInfo.Username
 	if err == nil && !strings.HasPrefix(user, accountPrefix) {
-		// Only a service account keeps its groups when it impersonates itself.
+		// Fenced writes impersonate the controller's own user. Any user other than a service account would lose its
+		// groups that way.
 		err = fmt.Errorf("the controller must run as a service account, or Unguarded, not as %q", user)
 	}
 	return user, err
@@ -163,8 +165,9 @@ func (g *guard) awaitFenced(ctx context.Context, c claim, token int64) error {
 	}
 }
 
-// sealObject makes the token the mark of the object at url, and returns the object's resource version. The patch is
-// empty, because the mutating policy sets the mark. If required is set, any other resource version is a conflict.
+// sealObject sets the mark of the object at url to c's token, and returns the object's new resource version. It sends
+// an empty patch, because the guard's mutating admission policy writes the mark. If required is set, the object must
+// have that resource version, or the call fails with a conflict.
 func (g *guard) sealObject(ctx context.Context, url, required string, c claim) (version string, err error) {
 	patch := "{}"
 	if required != "" {

@@ -32,7 +32,7 @@ type Lock struct {
 
 	term    atomic.Pointer[term] // the latest leadership, which may have ended
 	leading atomic.Bool          // the elector believes that it leads
-	failing bool                 // the latest renewal failed; only the elector uses this
+	failing bool                 // the latest renewal failed; not atomic, because only the elector's calls use it
 
 	mu     sync.Mutex
 	guards []*guard // one for each call of Wrap
@@ -62,7 +62,8 @@ func (l *Lock) Close() error {
 	return l.client.Close()
 }
 
-// leadership returns the latest term, and an error unless it is live.
+// leadership returns this replica's latest period as the leader. It also returns an error if that period has ended, or
+// if the replica has never led.
 func (l *Lock) leadership() (*term, error) {
 	term := l.term.Load()
 	if term == nil {
@@ -87,7 +88,8 @@ func (l *Lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []b
 	return &record, fmt.Append(nil, l.leading.Load(), record.HolderIdentity), nil
 }
 
-// Create is Update for a MigrateFrom lock that does not exist yet.
+// Create works like [Lock.Update]. The elector calls it if the lock in Config.MigrateFrom does not exist yet, and
+// Create then creates that lock.
 func (l *Lock) Create(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
 	return l.write(ctx, record, resourcelock.Interface.Create)
 }
@@ -164,7 +166,7 @@ func (l *Lock) release(ctx context.Context) error {
 	return err
 }
 
-// ping fails if the replica cannot work in the first wrapped cluster.
+// ping fails if the replica cannot reach the API server of the first Kubernetes cluster that was passed to Wrap.
 func (l *Lock) ping(ctx context.Context, ttl time.Duration) error {
 	guards := l.wrapped()
 	if len(guards) == 0 {
@@ -200,8 +202,8 @@ func (l *Lock) writePrevious(ctx context.Context, record resourcelock.LeaderElec
 // tells the lock that the elector has stopped.
 func (l *Lock) RecordEvent(event string) {
 	if event == "stopped leading" && l.leading.Swap(false) {
-		// leadership ends the term if its lease has expired. The expiry, and not ErrClosed, then remains the term's
-		// cause.
+		// End the leadership. If its lease has already expired, l.leadership ends it first, so that the reported cause
+		// is the expiry and not ErrClosed.
 		term, _ := l.leadership()
 		term.end(client.ErrClosed)
 	}

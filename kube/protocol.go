@@ -24,7 +24,8 @@ type claim struct {
 }
 
 func (c claim) present(header http.Header) {
-	// Keep an existing impersonation, or the request would gain the controller's permissions.
+	// Impersonate the controller's own user, unless the request already impersonates someone. Replacing that user would
+	// give the request the controller's permissions.
 	if header.Get(transport.ImpersonateUserHeader) == "" {
 		header.Set(transport.ImpersonateUserHeader, c.user)
 	}
@@ -40,7 +41,7 @@ const (
 	stale      = "stale"          // the mark is above the token
 	tokenless  = "token required" // the request has no token, although a mark is set
 	unsealed   = "unsealed"       // the request cannot raise its object's mark, so the object must be sealed first
-	restricted = "restricted"     // the request would change more of the shared mark's service account than the mark
+	restricted = "restricted"     // the request would change more than the mark on the service account that stores it
 )
 
 // denial is a refusal by one of the guard's policies. The zero value means that there was none.
@@ -50,7 +51,8 @@ type denial struct {
 	subresource   string
 }
 
-// denialText finds the message in a Status, which holds it verbatim in JSON, CBOR and Protobuf alike.
+// denialText matches the guard's denial in the body of an error response. The body has that text verbatim, whether it
+// is encoded as JSON, CBOR or Protobuf.
 var denialText = regexp.MustCompile(`ValidatingAdmissionPolicy '[^' ]+' with binding '[^' ]+' denied request: ` +
 	`fence (stale|token required|unsealed|restricted) token=(-?\d{1,18})(?: high_water=(\d{1,18}))?(?: subresource=([\w-]*))?;`)
 
@@ -73,8 +75,9 @@ func readDenial(response *http.Response, token fence.Token) (denial, error) {
 	return parseDenial(status, token.Number), err
 }
 
-// lacksSchema reports whether a write was refused because no mutating policy can handle its kind yet. The API server
-// looks for new custom resource definitions only every 5 s.
+// lacksSchema reports whether a write was refused because the API server cannot yet apply mutating admission policies
+// to the object's kind. That happens with a new custom resource definition, because the server looks for those only
+// every 5 s.
 func lacksSchema(response *http.Response) bool {
 	if response.StatusCode != http.StatusServiceUnavailable {
 		return false

@@ -42,8 +42,9 @@ func startTerm(held *client.Held) *term {
 
 func (t *term) extend(deadline time.Time) { t.extension.Store(int64(deadline.Sub(t.firstDeadline()))) }
 
-// err returns why the term has ended, or nil. It reads the clock, so it is right even just after a pause. The last
-// eighth of the TTL is left for clock drift, and for the work to stop.
+// err returns why this period of leadership has ended, or nil. It reads the clock, so it is correct even just after the
+// process has stalled. It ends the leadership an eighth of the TTL before the lease's deadline, to allow for clock
+// drift, and for the work to stop.
 func (t *term) err() error {
 	if time.Until(t.firstDeadline().Add(time.Duration(t.extension.Load()))) <= t.TTL/8 {
 		t.end(&lease.Error{Code: lease.CodeLeaseLost, Detail: "not renewed before its deadline"})

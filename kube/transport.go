@@ -17,8 +17,9 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// retryFor limits how long a write is repeated while the guard asks for its object to be sealed, or cannot handle its
-// kind yet. The API server gives its own retries about as long.
+// retryFor limits how long a write is repeated. A write is repeated while the guard demands that the object be sealed
+// first, or while the API server cannot yet apply the guard to a new custom resource definition. The API server gives
+// its own retries about as long.
 const retryFor = 30 * time.Second
 
 // Wrap returns a copy of config whose clients write only while this replica leads, and with its fencing token.
@@ -47,7 +48,7 @@ type fencingTransport struct {
 	next  http.RoundTripper
 }
 
-// WrappedRoundTripper lets client-go reach the connections below.
+// WrappedRoundTripper returns the underlying transport, so that client-go can reach its connections.
 func (t *fencingTransport) WrappedRoundTripper() http.RoundTripper { return t.next }
 
 // reviewPath matches the POST requests that store nothing. A standby needs them to protect its metrics endpoint.
@@ -193,7 +194,8 @@ func (t *fencingTransport) sealFor(r *http.Request, body []byte, subresource str
 	// The object is missing or has changed. Send the write again, so that the caller gets the write's own NotFound or
 	// Conflict.
 	case apierrors.IsNotFound(err), apierrors.IsConflict(err):
-	// The API server's policies do not know this kind yet. Send the write again, whose denial leads to another seal.
+	// The seal has failed, because the API server cannot yet apply its policies to this new kind of object. Send the
+	// write again: it will be denied, which leads to another attempt to seal.
 	case refused && lacksSchema(seal.response):
 	case err != nil:
 		return nil, "", err

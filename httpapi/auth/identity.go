@@ -129,7 +129,8 @@ func indexIdentities(keys table) map[string]*subjects {
 	return issuers
 }
 
-// match returns the key of the most specific line that accepts the claims. s may be nil.
+// match returns the Key of the most specific line in the auth file that accepts an identity token's claims. s may be
+// nil.
 func (s *subjects) match(c Claims) (*Key, error) {
 	// expected is the audience of the first line that matches the token's subject but not its audience, for the error
 	// message.

@@ -117,7 +117,7 @@ func (l Line) read() (credential, *Key, error) {
 type Key struct {
 	Name    string
 	rights  []Right
-	limits  map[string]int // the line's Quota
+	limits  map[string]int // the quotas by kind, as in Line.Quota
 	caller  lease.Caller
 	revoked context.Context
 	revoke  context.CancelFunc
@@ -184,7 +184,7 @@ type contents struct {
 type Keys struct {
 	path string
 	seen []byte // the file's contents at the last read
-	bad  bool   // those contents were invalid
+	bad  bool   // the file was invalid at the last read
 	old  atomic.Bool
 
 	loaded   atomic.Pointer[contents]

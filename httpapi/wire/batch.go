@@ -28,7 +28,8 @@ type Operation struct {
 	MinHoldMS   int64          `json:"min_hold_ms,omitzero"`
 }
 
-// FromBatch converts operations to a request body. It omits what a batch does not support: waits and further resources.
+// FromBatch converts operations to a request body. It omits what a batch does not support: an acquire's wait, and its
+// resources after the first.
 func FromBatch(operations []lease.Operation) Batch {
 	all := make([]Operation, len(operations))
 	for i, o := range operations {

@@ -63,7 +63,8 @@ func (c Cluster) Tolerance() int {
 	return spareNodes(healthy, c.BrokenLinks, voters/2+1)
 }
 
-// spareNodes returns by how many nodes the largest group without a broken link exceeds a quorum, or 0.
+// spareNodes returns how many nodes can fail before the quorum is lost. It finds the largest group of nodes with no
+// broken link among them, and returns the group's size minus quorum, or 0.
 func spareNodes(nodes []string, broken []Link, quorum int) int {
 	if len(nodes) <= quorum {
 		return 0

@@ -23,7 +23,7 @@ type fields[T any] []field[T]
 // it has no such field, so that a client can use one type for several kinds of request.
 var nullable = map[string]bool{}
 
-// body returns the table of a request body.
+// body declares the fields of a request body. It also adds the names of the optional fields to the map nullable.
 func body[T any](table ...field[T]) fields[T] {
 	for _, f := range table {
 		nullable[f.name] = nullable[f.name] || !f.required

@@ -15,7 +15,7 @@ import (
 type reader struct {
 	dec     jsontext.Decoder
 	buf     bytes.Buffer
-	targets []any // one *T for each type of body; see scratch
+	targets []any // a reusable value to parse into, for each type of body; see scratch
 }
 
 var readers = sync.Pool{New: func() any { return new(reader) }}
@@ -215,7 +215,7 @@ func malformed(err error) *lease.Error {
 	return lease.BadRequest(field, "the body is not valid JSON: %v at byte %d", syntax.Err, syntax.ByteOffset)
 }
 
-// malformedValue is malformed for the value of the named field.
+// malformedValue converts a decoder's error to a bad-request error that names the given field.
 func malformedValue(name string, err error) error {
 	e := malformed(err)
 	e.Field = name

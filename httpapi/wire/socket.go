@@ -30,7 +30,8 @@ const (
 	SocketToHTTP = 4001
 )
 
-// SocketRequest is a request's message. An empty header is omitted.
+// SocketRequest is an HTTP request that is sent as one WebSocket message. An empty header field means that the request
+// lacks that header.
 type SocketRequest struct {
 	Method string
 	Target string // the escaped path and the query
@@ -62,7 +63,7 @@ func isHeaderText(s string) bool {
 	return s == "" || s[0] != ' ' && s[len(s)-1] != ' '
 }
 
-// Append appends the message of a request that fits.
+// Append appends r to b as a WebSocket message. [SocketRequest.Fits] must be true for r.
 func (r SocketRequest) Append(b []byte) []byte {
 	for _, line := range [...]string{r.Method, r.Target, r.Authorization, r.IdempotencyKey} {
 		b = append(append(b, line...), '\n')
@@ -70,7 +71,8 @@ func (r SocketRequest) Append(b []byte) []byte {
 	return append(b, r.Body...)
 }
 
-// ReadSocketRequest parses a message, and reports whether it is a request that fits. Body is part of message.
+// ReadSocketRequest parses a WebSocket message, and reports whether it is a request that a socket may carry; see
+// [SocketRequest.Fits]. The result's Body shares its memory with message.
 func ReadSocketRequest(message []byte) (r SocketRequest, ok bool) {
 	lines := [...]*string{&r.Method, &r.Target, &r.Authorization, &r.IdempotencyKey}
 	head, body, ok := cutLines(message, len(lines))

@@ -14,7 +14,7 @@ type Token struct {
 	Holder    string           `json:"holder,omitzero"`
 	GrantedAt Time             `json:"granted_at,omitzero"`
 	EndedAt   Time             `json:"ended_at,omitzero"`
-	// SupersededBy is the next grant of one of the resources.
+	// SupersededBy is the token of the next grant of one of this token's resources.
 	SupersededBy lease.Token `json:"superseded_by,omitzero"`
 	// RevokedBy is the name of an API key, and Note the reason that was given.
 	RevokedBy string `json:"revoked_by,omitzero"`

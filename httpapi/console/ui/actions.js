@@ -99,8 +99,9 @@ function confirmRevocation(resource, { min_hold_remaining_ms: hold, ...fields },
       + (delay ? delayNote(delay) : ''),
     affected, warning, verb: 'Revoke', subject: `Revoking ${grant}`, field: 'reason',
     async act(reason, isOpen) {
-      // Ask the leader whether the lease is still current. If its job has finished meanwhile, the revocation would
-      // still succeed, and would end the minimum hold without the user having seen that only the hold is left.
+      // If the lease has a minimum hold, first ask the leader whether the lease is still current. Revoking a lease that
+      // has ended meanwhile would still succeed, and would end its minimum hold. The user has not agreed to end only
+      // the hold.
       if (hold) {
         const now = await askLeader(token).catch((error) => { throw Object.assign(error, { unsent: true }); });
         // Any end of a lease other than a release starts the lock delay. Use the whole delay as an upper bound for what

@@ -4,7 +4,8 @@ let key = ''; // the API key, which is never stored elsewhere
 const maxAge = 3000; // the age, in ms, beyond which a node's state counts as stale
 const unknownAge = '9223372036855';
 
-export const setKey = (text) => { key = text.replace(/[^!-~]/g, ''); }; // pasted text can have invisible characters
+// setKey sets the API key. It removes spaces and invisible characters, which pasted text can have.
+export const setKey = (text) => { key = text.replace(/[^!-~]/g, ''); };
 export const hasKey = () => key !== '';
 export const noResponse = () => { throw new Error('The node is not responding'); };
 
@@ -19,7 +20,8 @@ function isStale({ headers }) {
 // the document, the error also has the problem's code. The error's field stale is true if the node's state may be out
 // of date, so that an error such as "unknown token" may be wrong.
 export async function request(path, options) {
-  const headers = { ...options.headers, 'Highwater-Console': '1' }; // keeps the request out of the charts
+  // The header Highwater-Console makes the node leave this request out of its traffic charts.
+  const headers = { ...options.headers, 'Highwater-Console': '1' };
   if (key) headers.Authorization = `Bearer ${key}`;
   const response = await fetch(path, { ...options, headers }).catch(noResponse);
   if (response.ok) return response;

@@ -16,7 +16,7 @@ export function notify(text, holds) {
     if (notice.isConnected && holds()) return;
     notice.remove();
     clearInterval(check);
-  }, 2 * second); // the interval gives the page time to load data from after the action
+  }, 2 * second); // long enough for the page to reload the data that the action has changed
 }
 
 // dismiss closes the dialog and clears the notices. It returns an abort signal for the requests that prepare the next
@@ -55,7 +55,8 @@ export function confirmAction({ question, consequence, affected = [], warning = 
   $('action').onsubmit = async (event) => {
     event.preventDefault();
     showWaiting(true);
-    $('cancel').focus(); // a disabled button would take the focus out of the dialog
+    // Move the focus to Cancel. The confirming button is now disabled, and the focus would otherwise leave the dialog.
+    $('cancel').focus();
     setText($('failure'), '');
     let final = false;
     try {

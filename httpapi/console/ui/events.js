@@ -20,8 +20,8 @@ async function explainEmpty(prefix, signal) {
     + (body.events_begin_at_restore ? ' A restore or a recovery has discarded all events from before it.' : '');
 }
 
-// follow returns an updater that reads the event stream, starting in the recent past.
-// It uses fetch because EventSource cannot send an API key.
+// follow returns a function that fills the events section from the node's event stream, starting in the recent past. It
+// uses fetch because EventSource cannot send an API key.
 export const follow = (prefix) => {
   let last = '', recent = [], tooOld = false, narrowed;
   return async (section, path, signal) => {
@@ -41,7 +41,8 @@ export const follow = (prefix) => {
       if (error.status !== 410) {
         if (narrowed) throw error;
         const [only, ...others] = await readableParts(error, { prefix }, section, signal);
-        // A stream has only one prefix. If the API key may read several, wait for the user to choose one.
+        // The API key may read only some of the requested names, and a stream can have only one prefix. If the key may
+        // read several prefixes, wait for the user to choose one.
         if (others.length) {
           section.classList.add('undecided');
           return 3600 * second;

@@ -58,7 +58,7 @@ export function showCluster(response, section) {
     ];
   });
   const followers = nodes.filter((n) => n.role === 'follower' && n.healthy)
-    .sort((a, b) => Boolean(a.paused) - Boolean(b.paused)); // the first follower is the dialog's default
+    .sort((a, b) => Boolean(a.paused) - Boolean(b.paused)); // paused nodes last: the first is the default new leader
   $('transfer').hidden = !leader || !followers.length;
   $('transfer').onclick = () => transfer(leader, followers, leads);
 }

@@ -71,7 +71,7 @@ export function command(words, name, ...rest) {
   return element('code', ['highwater', words, ...(name.startsWith('-') ? ['--'] : []), quoted, ...rest].join(' '));
 }
 
-// setParts is setText for a mix of elements and fixed text.
+// setParts sets a node's content to a mix of elements and text. It leaves the node alone if the content is unchanged.
 export function setParts(node, ...parts) {
   const shown = node.cloneNode();
   shown.append(...parts);
@@ -92,7 +92,8 @@ export function fill(table, items, id, cells) {
     cells(item, i).forEach((cell, j) => {
       const [text, url] = [cell].flat();
       let target = row.cells[j] ?? row.appendChild(element(j ? 'td' : 'th'));
-      if (table.tHead) target.dataset.label = table.tHead.rows[0].cells[j].textContent; // for narrow screens
+      // Store the column's heading in the cell, because the style for narrow screens shows it before the value.
+      if (table.tHead) target.dataset.label = table.tHead.rows[0].cells[j].textContent;
       // Mark a cell with a word of 20 characters or more. Only such cells have words broken to make the table fit.
       target.classList.toggle('long', /\S{20}/.test(text));
       if (url) {

@@ -14,8 +14,9 @@ export const readLease = (resource, signal) => read(item('leases', resource), si
   return { body: { resource, state: vacancy(reason), remaining_ms, ended_token: current_token }, stale: error.stale };
 });
 
-// readResource is like readLease, but adds the field taken, which describes all that keeps the resource from its next
-// holder. The field is empty if the resource is free, or has just changed hands.
+// readResource reads a resource's lease, and adds the field taken. That field says how long the lease, its minimum hold
+// and its lock delay keep the resource from its next holder. It is empty if the resource is free, or has just changed
+// hands.
 export async function readResource(resource, signal) {
   if (hasBadSegment(resource)) throw new Error('A name must not have an empty segment, or the segment “.” or “..”');
   const { body, stale } = await readLease(resource, signal), token = body.token ?? body.ended_token;

@@ -5,11 +5,11 @@ import { recordOf } from './records.js';
 import { anchor, count, duration, fill, fullTime, maxRows, plural, second, setParts, setText, utf8 } from './render.js';
 import { holderLink, resourceLink, to } from './view.js';
 
-const maxName = 512; // bytes
+const maxName = 512; // the longest name of a resource, in bytes
 const latestRuns = 5;
 
-// readRuns returns a loader for a job's successful runs, newest first. The loader also counts the leases that store
-// other facts about the job.
+// readRuns returns a loader for a job's successful runs, newest first. Each run is recorded as a lease under
+// JOB/.done/. The loader also counts the leases there that record something other than a run.
 export function readRuns(job) {
   const prefix = `${job}/.done/`;
   // A forbidden request is not repeated, because each refusal adds a line to the audit log.

@@ -2,7 +2,7 @@
 import { read } from './api.js';
 import { $, second, setText, utc } from './render.js';
 
-const running = new Map(); // the path and AbortController of each section
+const running = new Map(); // by section ID: the API path that it shows, and its AbortController
 
 export const staleWarning = 'This may be stale: no leader has confirmed the node’s state.';
 
@@ -15,7 +15,9 @@ export function report(section, problem, stale = false) {
   section.classList.toggle('stale', stale);
 }
 
-// run calls update repeatedly until the section is given another path. Without a path, the section is hidden.
+// run keeps the page's section with this id up to date, by calling update repeatedly with path, the API path that the
+// section shows. That continues until run is called for the same id with another path. Without a path, the section is
+// hidden.
 export function run(id, path, update) {
   const section = $(id), before = running.get(id);
   if (before && before.path === path && !before.control.signal.aborted) return;
@@ -70,8 +72,8 @@ export async function readableParts(error, { prefix, names }, section, signal) {
   return parts.filter((part) => !parts.some((other) => other !== part && other.endsWith('/') && part.startsWith(other)));
 }
 
-// poll returns an update function for run, which loads a path and shows the result. load may ask for a longer pause
-// before the next update.
+// poll returns a function to pass to run as update. That function calls load with the section's API path, and passes
+// the result to show. load may ask for a longer pause before the next update.
 export const poll = (show, load = read) => async (section, path, signal) => {
   const { body, stale, pause } = await load(path, signal, section);
   // Show nothing after an abort. load may have caught the abort's error, and returned a result anyway.

@@ -7,7 +7,8 @@ export const to = (fields) => `#${new URLSearchParams(Object.entries(fields).fil
 // at returns the URL of the current view with some fields changed and its details closed. It keeps the filters.
 export const at = (change) => to({ ...view(), token: '', resource: '', session: '', after: '', runs: '', ...change });
 
-// These links drop the filters, which could hide part of the page that a link names.
+// These functions return a link as [text, URL]. The links drop the current search filters, which could hide part of the
+// page that they lead to.
 export const resourceLink = (resource) => [resource, to({ tab: 'leases', resource })];
 export const tokenLink = (token) => [token, to({ tab: 'leases', token })];
 export const holderLink = (holder) => [holder, to({ tab: 'leases', holder })];
