@@ -38,7 +38,7 @@ func warnOfGrowth(out *streams, action, what string, from, to lease.Token) bool 
 
 // warn prints a warning that may precede a request for confirmation.
 func warn(out *streams, text string) {
-	if !out.JSON || isTerminal(out.Err) { // a program expects only JSON on stderr
+	if !out.JSON || isTerminal(out.Err) { // with --json, a program reading stderr expects only JSON
 		fmt.Fprintln(out.Err, "warning:", printable.Text(text))
 	}
 }

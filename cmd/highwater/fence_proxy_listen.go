@@ -37,7 +37,7 @@ func checkFirstListen(ctx context.Context, addr, stateDir string) error {
 
 func listenForProxy(ctx context.Context, addr string) (*net.TCPListener, error) {
 	var config net.ListenConfig
-	config.SetMultipathTCP(false) // a multipath socket takes no filter; see holdConnections
+	config.SetMultipathTCP(false) // holdConnections needs a packet filter, which multipath sockets refuse
 	listener, err := config.Listen(context.WithoutCancel(ctx), "tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("--listen: %w", err)

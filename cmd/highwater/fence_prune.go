@@ -37,7 +37,8 @@ type pruneResult struct {
 
 // Validate is called by kong.
 func (p *fencePrune) Validate() error {
-	if p.LockTimeout == 0 { // the library would take zero as its default, and PostgreSQL as no limit
+	// Refuse zero, which is ambiguous: the guard's package would use its default, but PostgreSQL means no limit by it.
+	if p.LockTimeout == 0 {
 		return lease.BadRequest("--lock-timeout", "must be from 1ms to 24h")
 	}
 	return nil

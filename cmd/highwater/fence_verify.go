@@ -99,8 +99,8 @@ func (v *fenceVerify) check(
 	if v.Paths == "" && len(target.Paths()) == 0 {
 		return report, lease.BadRequest("--paths", "is required for %s", v.Target.Kind())
 	}
-	// A proxy that confirms tokens with its cluster would reject the tokens of the temporary cluster that --dev starts.
-	// Only a proxy has no built-in write paths.
+	// Refuse --dev for a proxy that confirms tokens with its own cluster, because it would reject the tokens of the
+	// temporary cluster. A target without built-in ways to write (Paths) is always a proxy.
 	if v.Dev && len(target.Paths()) == 0 {
 		if about, err := target.About(ctx); err == nil && about.ConfirmsTokens {
 			return report, lease.BadRequest("--dev", "cannot test a proxy that has --authority; give its cluster in --endpoints")

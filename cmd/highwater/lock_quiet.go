@@ -41,8 +41,8 @@ func (l lockJob) findOverdue(ctx context.Context) (_ lease.Lease, found bool, _ 
 	}
 	holders, err := l.holders(ctx)
 	for _, holder := range holders {
-		// Skip a lease that is younger than the period. The minimum hold, which is read below, is not enough: a node
-		// that has not applied the grant yet reports none, and the lease would look overdue.
+		// A lease that was granted within the expected length of a run is not overdue. Testing only whether its minimum
+		// hold has ended would be wrong: a node that has not applied the grant yet reports no minimum hold.
 		if time.Since(holder.GrantedAt) <= period {
 			continue
 		}

@@ -122,8 +122,8 @@ func (t sealTarget) seal(ctx context.Context, end time.Time, retry func(error) b
 // isDraining reports whether a proxy is waiting for an older write, or for the end of a quarantine.
 func isDraining(err error) bool { return errors.Is(err, &lease.Error{Code: lease.CodeDraining}) }
 
-// failure describes a failed seal. It does not wrap cause, whose error code could become an exit code that describes
-// the lease.
+// failure returns the error for a failed seal. It does not wrap cause, because the code of cause could select an exit
+// code that wrongly suggests a problem with the lease.
 func (t sealTarget) failure(cause error) error {
 	remedy := hint.Of(cause)
 	if stale, ok := errors.AsType[*fence.StaleTokenError](cause); ok && stale.HighWater == 0 {

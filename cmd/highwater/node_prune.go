@@ -139,7 +139,9 @@ func (n *nodePrune) pruneWhatIsPossible(ctx context.Context, c *client.Client, k
 // call began. An older report proves nothing: a dead node stays listed as healthy for a few seconds.
 func (n *nodePrune) freshMembership(ctx context.Context, c *client.Client) (wire.Cluster, error) {
 	for began := time.Now(); ; {
-		elapsed := time.Since(began) // read before the request, so that latency cannot make a report look newer
+		// Measure the elapsed time before the request, so that the request's latency cannot make an old health report
+		// count as new.
+		elapsed := time.Since(began)
 		seen, err := n.membership(ctx, c)
 		if err != nil {
 			return seen, err

@@ -29,7 +29,7 @@ func (r record) label() string {
 	return r.Label + " on " + r.Job
 }
 
-// statement says what the record stands for.
+// statement describes the fact that the lease stores, such as which run has succeeded, and when.
 func (r record) statement() string {
 	if r.Run != "" {
 		return fmt.Sprintf("the run %s of %s succeeded on %s at %s", r.Run, r.Job, r.Holder, wire.Time(r.GrantedAt))

@@ -61,7 +61,8 @@ func (r *revoke) Run(ctx context.Context, c *client.Client, out *streams) error 
 		return err
 	}
 	if held.Token == token && isRecord {
-		revoked.Note = record.revocation() // replace the usual note, because a record has no holder to fence
+		// The lease only stored a fact, such as a job's success. Replace the usual note about fencing its holder.
+		revoked.Note = record.revocation()
 		return out.print(revoked, func(w io.Writer) { fmt.Fprintf(w, "revoked token %d\n%s\n", token, printable.Line(revoked.Note)) })
 	}
 	state := before.State

@@ -29,7 +29,7 @@ func (n *next) Validate() error {
 
 func (n *next) Run(ctx context.Context, c *client.Client, out *streams) error {
 	request := lease.NextRequest{Name: n.Sequence, Count: n.Count}
-	request.Key.Text = rand.Text() // so that a retry skips no values
+	request.Key.Text = rand.Text() // an idempotency key, so that a retry skips no values
 	taken, err := c.Next(ctx, request)
 	if err != nil {
 		return err

@@ -44,8 +44,9 @@ type cleaningMapper struct {
 // IsBool tells kong whether the flag can appear without a value.
 func (m cleaningMapper) IsBool() bool { return m.isBool }
 
-// Decode cleans and parses a value. It does not clean a path that exists exactly as it was written. Releases up to
-// v0.2.0 created such directories, and a node must not leave its data behind there.
+// Decode removes stray quotes and white space from a value, and parses it. It leaves a path alone if the path exists
+// exactly as written. Releases up to v0.2.0 created data directories with such characters in their names, and a node
+// must keep finding its data there.
 func (m cleaningMapper) Decode(ctx *kong.DecodeContext, target reflect.Value) error {
 	token := ctx.Scan.Peek()
 	text, _ := token.Value.(string)

@@ -131,7 +131,9 @@ func (s *snapshotRestore) Run(ctx context.Context, c *client.Client, out *stream
 	live, err := c.Floor(ctx)
 	smallest := view.LastToken
 	if err == nil {
-		smallest = min(smallest, live.LastToken) // applications may know the backup's tokens or the live cluster's
+		// Measure the jump from the lower of the two last tokens, because applications may have stored tokens of either
+		// the backup or the live cluster.
+		smallest = min(smallest, live.LastToken)
 	}
 	warnOfGrowth(out, "a restore", tokensAndSequences, smallest, recovery.LargeToken)
 	if !s.Yes && !isTerminal(os.Stdin) {

@@ -106,7 +106,9 @@ func (s *snapshotSave) download(ctx context.Context, f *os.File, progress *progr
 		}
 		err = c.Backup(ctx, io.MultiWriter(f, progress), s.Stale)
 		c.Close()
-		_, notStarted := errors.AsType[*lease.Error](err) // the transfer never began, although the client tried every endpoint
+		// A *lease.Error means that the transfer never began. The client has then already tried every endpoint, so do
+		// not retry.
+		_, notStarted := errors.AsType[*lease.Error](err)
 		_, notWritten := errors.AsType[*fs.PathError](err)
 		if err == nil || notStarted || notWritten || left == 0 || ctx.Err() != nil {
 			return err

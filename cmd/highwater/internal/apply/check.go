@@ -45,7 +45,7 @@ func check(ctx context.Context, c connection, m *machine, offered *deb, progress
 	}
 	output, err := c.run(ctx, call{script: "check", input: archive(pick(m.want, m.outdated()))})
 	// If the check script fails on a configured machine, record the failure but return no error. An error would exclude
-	// the machine from the run, and it would keep any revoked API keys.
+	// the machine from the run, and the machine would then keep any revoked API keys.
 	if failed, ok := errors.AsType[*scriptError](err); ok && !m.isBlank() {
 		m.check.failure, m.check.broken = failed.Error(), true
 		return nil

@@ -29,7 +29,7 @@ type directory struct {
 	update  *setup.Update
 	record  directoryRecord
 	lineage lostquorum.Lineage
-	stored  setup.Files // the files of the fields record and lineage as they are on disk, by name; nil before the first run
+	stored  setup.Files // the JSON files of the fields record and lineage, as on disk; nil before the first run
 	// changed means that the run has written to the directory.
 	changed bool
 }
@@ -67,7 +67,7 @@ func (d *directory) plan(r Request, rotateJoinKey bool) (err error) {
 	return err
 }
 
-// lists reports whether a node has a subdirectory, or is in another node's member list.
+// lists reports whether a node has a subdirectory, or is in another node's HIGHWATER_INITIAL_CLUSTER.
 func (d *directory) lists(id string) bool {
 	for other, files := range d.nodes {
 		if other == id || slices.Contains(listedIDs(settingsOf(files)), id) {
@@ -119,7 +119,8 @@ func (d *directory) readRecord() error {
 	return nil
 }
 
-// checkDropped fails if the update drops addresses from the member lists in a way that could cause a split brain.
+// checkDropped fails if the update drops addresses from the nodes' HIGHWATER_INITIAL_CLUSTER in a way that could cause
+// a split brain.
 func (d *directory) checkDropped(ctx context.Context, c *nodeapi.Cluster, removed []string) error {
 	if len(d.update.Dropped) == 0 {
 		return nil
@@ -128,7 +129,8 @@ func (d *directory) checkDropped(ctx context.Context, c *nodeapi.Cluster, remove
 	if err != nil {
 		return err
 	}
-	// Check a copy of the update, to discard the warnings that CheckDropped adds. The plan already says the same.
+	// Check a copy of the update, because CheckDropped adds warnings to its receiver, and those would repeat what the
+	// plan says.
 	u := *d.update
 	doubt, err := u.CheckDropped(withoutRemoved(views, removed, d.update.Lists))
 	if doubt != "" {
@@ -141,7 +143,7 @@ func (d *directory) checkDropped(ctx context.Context, c *nodeapi.Cluster, remove
 }
 
 // withoutRemoved returns the nodes' views of the cluster as if the nodes in removed had already left. It changes a view
-// only if at least three healthy voters stay in the member lists.
+// only if at least three healthy voters stay in HIGHWATER_INITIAL_CLUSTER.
 //
 // The check for a split brain needs a majority of the members to stay. By not counting the removed nodes, one run can
 // remove the old half of a cluster once the new half serves.
@@ -163,7 +165,8 @@ func withoutRemoved(views []survey.View, removed []string, lists func(id, cluste
 	return views
 }
 
-// commit writes the record and then the update, unless the directory has changed since it was read.
+// commit writes applied.json, and then the planned changes to the nodes' files. It fails instead if the directory has
+// changed since it was read.
 func (d *directory) commit() error {
 	// Read the directory again to detect concurrent edits. A read error needs no handling, because the comparison then
 	// fails.
@@ -203,7 +206,8 @@ func (d *directory) saveRecord() error { return save(d, directoryRecordFile, d.r
 
 func (d *directory) saveLineage() error { return save(d, directoryLineageFile, d.lineage) }
 
-// save writes a record only if it has changed, because the directory may be read-only.
+// save writes r to the named JSON file of the cluster's directory. It skips the write if r is unchanged, because the
+// directory may be read-only.
 func save[R directoryRecord | lostquorum.Lineage](d *directory, name string, r R) error {
 	content := versioned.Encode(r)
 	if old, err := versioned.Decode[R](d.stored[name]); err == nil && bytes.Equal(versioned.Encode(*old), content) {

@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/versioned"
 )
 
-// HasFormed reports whether a directory has a record which says that its cluster has existed.
+// HasFormed reports whether an earlier run of apply has recorded in dir that the cluster has existed.
 func HasFormed(dir string) bool {
 	// Treat a missing or corrupt file as "not formed". highwater apply reports corruption when it loads the file.
 	content, _ := os.ReadFile(filepath.Join(dir, directoryRecordFile))

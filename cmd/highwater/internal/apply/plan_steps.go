@@ -21,12 +21,13 @@ const (
 	// actEvict removes a member that is down, before any node is started. That frees its ID for a replacement, and
 	// keeps it from counting toward the quorum.
 	actEvict
-	// actStart starts a member, or a founder of a new cluster. These steps run at once, because no node serves without a
-	// quorum.
+	// actStart starts a stopped member, or one of the empty nodes that form a new cluster. These steps run
+	// concurrently, because no node serves without a quorum.
 	actStart
 	// actJoin starts an empty node, which joins the cluster.
 	actJoin
-	// actRemove removes a member that is healthy, or whose removal must wait for the starts.
+	// actRemove removes a member after the run has started its nodes. It is for a healthy member, or for any member if
+	// the cluster needs those nodes to regain its quorum.
 	actRemove
 	actRestart
 )

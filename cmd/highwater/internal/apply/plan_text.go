@@ -53,8 +53,8 @@ func (p *plan) node(f *facts, m *machine) Node {
 		n.VersionBefore = cmp.Or(member.Version, n.VersionBefore)
 	}
 	n.VersionAfter = n.VersionBefore
-	// A node that is started gets the version of the binary on the PATH, or of --package. If its systemd unit runs
-	// another binary, that version does not apply.
+	// A node that is started or restarted will run the version of --package, or else of the binary on the PATH. The
+	// exception is a systemd unit that runs another binary, for which the plan shows no change of version.
 	if p.has(m.id, actStart, actJoin, actRestart) && (m.unitBinary == "" || m.unitBinary == m.binary || f.Package != "") {
 		n.VersionAfter = m.check.version
 	}

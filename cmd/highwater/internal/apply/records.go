@@ -36,7 +36,8 @@ type machineRecord struct {
 	Files    checksums `json:"files"`
 	// Revoked are the API keys that some machine once had, as apiKeys identifies them.
 	Revoked []string `json:"revoked"`
-	// New means that the node has not served yet, so it has no data to lose and nobody has stopped it.
+	// New means that the node has never served. Its lack of data is then no loss, and if it does not run, that is not
+	// because someone has stopped it on purpose.
 	New bool `json:"new"`
 }
 

@@ -124,7 +124,8 @@ func (r machineSite) setPause(ctx context.Context, lines []byte) error {
 	})
 }
 
-// StartNewCluster starts the nodes that have the new cluster's data, or the founders of that cluster.
+// StartNewCluster starts the nodes that have the new cluster's data. In a recovery without any data, it starts the
+// empty nodes that are to form the cluster.
 func (r machineSite) StartNewCluster(ctx context.Context) error {
 	f := &r.facts
 	founds := f.lineage.Recovery.NewCluster == ""
@@ -150,7 +151,8 @@ func (r machineSite) StartNewCluster(ctx context.Context) error {
 	return lostquorum.Save(ctx, r, func(record *lostquorum.Record) { record.NewCluster = r.cluster.Current.ClusterID })
 }
 
-// StartOthers plans and carries out an ordinary run, which may start the nodes that are not members yet.
+// StartOthers starts the nodes that are not yet members of the new cluster. It does so by planning and carrying out an
+// ordinary run of apply.
 func (r machineSite) StartOthers(ctx context.Context) error {
 	f := &r.facts
 	// Wait for nodes that are still joining, which an interrupted run may have just started.

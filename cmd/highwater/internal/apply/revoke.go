@@ -59,8 +59,8 @@ func withOnlyRevocations(have, want setup.Files) setup.Files {
 	keep(want, have, func(name string, shared bool) bool {
 		return !shared && (name == setup.OperatorKey || name == setup.JoinKey)
 	})
-	// No line is left. Use the full auth file instead, because a node would refuse an empty file and keep its revoked
-	// keys.
+	// If no line of the auth file is left, use the directory's complete auth file instead. A node would refuse an empty
+	// file, and keep accepting its revoked keys.
 	if content == nil {
 		return want
 	}

@@ -50,8 +50,8 @@ type connection interface {
 	close()
 }
 
-// call is a call of a script in the directory remote. Its arguments travel as data, but show in the machine's list of
-// processes, so secrets belong in the input.
+// call describes one run of a script from this package's subdirectory "remote". No shell interprets its arguments, but
+// they show in the machine's list of processes, so secrets belong in the input.
 type call struct {
 	script  string
 	args    []string
@@ -76,7 +76,7 @@ type session struct {
 	kill      context.CancelFunc
 	stdin     io.WriteCloser
 	writing   sync.Mutex    // keeps concurrent writes from splitting a request
-	responses chan response // closed when ssh has exited; read the next two fields only after that
+	responses chan response // closed when ssh has exited; read stderr and login only after that
 	stderr    bytes.Buffer  // what ssh has printed on stderr
 	login     string        // what the login shell printed, if remote/session.sh never started
 	lost      error
@@ -125,13 +125,15 @@ func connect(ctx context.Context, command []string) (*session, error) {
 	case err == nil:
 		go s.keepAlive(life)
 	default:
-		// End the session, which is still open if ctx was cancelled before the greeting was requested.
+		// The connection has failed, so end the session. It is still open if ctx was cancelled before anything was
+		// sent.
 		s.end()
 	}
 	return s, err
 }
 
-// keepAlive sends empty lines. Without them, the machine soon releases its lock.
+// keepAlive sends an empty line periodically, because remote/session.sh exits and releases the machine's lock if its
+// input stays idle.
 func (s *session) keepAlive(ctx context.Context) {
 	for nodeapi.Sleep(ctx, keepAliveInterval) == nil {
 		s.send([]byte("\n"), nil, new(atomic.Int64))

@@ -8,7 +8,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// kind describes one kind of target.
+// kind describes one kind of guarded store, such as PostgreSQL or S3.
 type kind struct {
 	name   string
 	tables bool // whether the kind guards SQL tables, and takes the options about them
@@ -27,7 +27,7 @@ type kind struct {
 	probe func(ctx context.Context, target string) (conform.Target, error)
 
 	// The following fields may be nil.
-	notInstalled error // the package's ErrNotInstalled
+	notInstalled error // the ErrNotInstalled of this store's package under fence/
 	plan         func(InstallOptions) (string, error)
 	planRemoval  func(fence.UninstallScript) (string, error)
 	checkOptions func(InstallOptions) error
@@ -47,7 +47,7 @@ var kinds = map[string]kind{
 	"sqlite":     sqliteKind,
 }
 
-// guard is an open target.
+// guard is a connection to a guarded store.
 type guard interface {
 	status(ctx context.Context) (Report, error)
 	verify(ctx context.Context) (Report, error)
@@ -71,7 +71,7 @@ type (
 	uninstaller interface {
 		uninstall(ctx context.Context, table string, dropMarks bool) error
 	}
-	// cooperativeUninstaller is implemented by every kind that guards tables.
+	// cooperativeUninstaller removes a cooperative guard. The guard of every SQL database implements it.
 	cooperativeUninstaller interface {
 		uninstallCooperative(ctx context.Context, alsoTable string, dropMarks bool) error
 	}

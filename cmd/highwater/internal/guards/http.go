@@ -124,7 +124,8 @@ func (g httpGuard) status(ctx context.Context) (Report, error) {
 	}}, err
 }
 
-// httpProbe gives the conformance check a proxy's marks. The write paths come from --paths.
+// httpProbe lets the conformance check of fence verify read a proxy's marks, and send writes through the proxy. The
+// user's --paths says which requests to send.
 type httpProbe struct {
 	remote            fencehttp.Remote
 	http.RoundTripper // sends the requests to the write paths

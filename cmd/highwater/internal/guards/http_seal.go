@@ -28,7 +28,8 @@ type sealTransport struct{ base http.RoundTripper }
 
 func (t sealTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
-	r.Header.Set("Prefer", "wait=10") // a draining proxy then responds within 10 s, however long its drain timeout is
+	// Ask the proxy to respond within 10 s, even if it is still waiting for a write with an older token.
+	r.Header.Set("Prefer", "wait=10")
 	resp, err := t.base.RoundTrip(r)
 	if err != nil && isDisconnect(err) {
 		err = Disconnected{err}
@@ -41,7 +42,7 @@ func (t sealTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 func isDisconnect(err error) bool {
 	_, socket := errors.AsType[*os.SyscallError](err)
 	op, _ := errors.AsType[*net.OpError](err)
-	ignored := op != nil && op.Op == "dial" && op.Timeout() // a proxy that is stopping ignores dials
+	ignored := op != nil && op.Op == "dial" && op.Timeout() // a proxy that is stopping lets dials time out
 	return socket || ignored || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
 		errors.Is(err, net.ErrClosed) || strings.Contains(err.Error(), "server closed idle connection") // net/http does not export this error
 }

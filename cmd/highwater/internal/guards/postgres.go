@@ -36,7 +36,7 @@ var postgresKind = kind{
 		if err != nil {
 			return nil, err
 		}
-		config = conn.Config() // Connect has adapted the configuration to poolers
+		config = conn.Config() // Connect may have changed the configuration to suit a connection pooler
 		config.RuntimeParams["client_encoding"] = "UTF8"
 		return postgresGuard{conn, stdlib.OpenDB(*config)}, nil
 	},
@@ -195,7 +195,7 @@ func postgresTables(w io.Writer, got postgres.Inspection) {
 	printOtherWriters(w, got)
 }
 
-// printOtherWriters names the roles that can present tokens although no guarded table lists them.
+// printOtherWriters prints the roles that may present tokens, but that are not listed as a writer of any guarded table.
 func printOtherWriters(w io.Writer, got postgres.Inspection) {
 	others := slices.DeleteFunc(slices.Clone(got.Writers), func(role string) bool {
 		return slices.ContainsFunc(got.Tables, func(t postgres.Table) bool { return slices.Contains(t.Writers, role) })

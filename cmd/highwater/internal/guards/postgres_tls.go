@@ -56,7 +56,8 @@ func postgresQuery(target string) (query string, found bool) {
 	return query, found
 }
 
-// rootCertPath returns the CA file that the driver will read, or "" if a service file may name it.
+// rootCertPath returns the CA file that the driver will read, given the query of a PostgreSQL URL. It returns "" if the
+// path may come from a connection service file (pg_service.conf).
 func rootCertPath(query string) string {
 	params, err := url.ParseQuery(strings.ReplaceAll(query, "+", "%2B"))
 	if err != nil {

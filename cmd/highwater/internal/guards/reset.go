@@ -43,7 +43,7 @@ func (t Target) unissued(ctx context.Context, lastToken LastToken) (u Unissued, 
 	slices.SortFunc(u.Marks, func(a, b fence.NamedMark) int {
 		return cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Token, b.Token))
 	})
-	u.Marks = slices.Compact(u.Marks) // a scan can return a key twice
+	u.Marks = slices.Compact(u.Marks) // remove duplicates: listing the marks can return a mark twice
 	return u, nil
 }
 

@@ -59,10 +59,12 @@ func (t Target) String() string {
 	switch {
 	case t.text == "", scheme == "file", scheme == "sqlite" && !isURL:
 		return t.text
-	case !isURL: // such as a driver's DSN, in which the password could be anywhere
+	// Hide the rest of a target that is no URL, such as a driver's DSN, because the password could be anywhere in it.
+	case !isURL:
 		return scheme + ":…"
 	}
-	// An @ ends the user and password, unless it is in the value of a parameter.
+	// Find the part of the URL that can have the user and password, which end at an @. An @ in the value of a query
+	// parameter does not count.
 	authority := rest
 	if before, query, _ := strings.Cut(rest, "?"); startsWithParameter.MatchString(query) {
 		if _, err := url.Parse(t.text); err == nil || strings.Contains(before, "@") {

@@ -18,7 +18,8 @@ import (
 // requests, adds the pod's API key, and forwards them to the node, whose certificate it verifies. So no secret leaves
 // Kubernetes, and the operator's machine needs no route to the pods.
 
-// relayReady is the path at which the relay itself responds.
+// relayReady is the path that a client requests to test that the relay in a pod is running. The relay forwards every
+// other path to the node.
 const relayReady = "/relay"
 
 func relayProtocols() *http.Protocols {
@@ -120,7 +121,7 @@ func ServeRelay(input io.Reader, output io.Writer, node *url.URL, trust *tls.Con
 	return err
 }
 
-// oneConnection is a listener that no other process can reach.
+// oneConnection is a listener that yields a single in-memory connection, so no other process can reach it.
 type oneConnection struct {
 	pending chan net.Conn
 	closing sync.Once

@@ -84,13 +84,15 @@ func (k *Recovery) ordinalOf(claim string) (int, bool) {
 	return int(i), found && err == nil && suffix == strconv.FormatUint(i, 10)
 }
 
-// IsLocalBackup reports whether a value of --from-backup names a file on this machine, instead of one in a claim.
+// IsLocalBackup reports whether a value of --from-backup names a file on this machine, instead of a file in a
+// PersistentVolumeClaim.
 func IsLocalBackup(name string) bool {
 	claim, _, _ := strings.Cut(name, "/")
 	return claim == "" || claim == "." || claim == ".." || strings.ContainsAny(claim, `:\`)
 }
 
-// readSource copies a backup from its claim to this machine, because that volume may be in another zone than the nodes'.
+// readSource reads the backup that --from-backup names. A backup in a PersistentVolumeClaim is copied through this
+// machine, because its volume may be in another zone than the nodes' volumes, so that no pod could mount both.
 func (k *Recovery) readSource(ctx context.Context) (err error) {
 	f := &k.facts
 	name := f.FromBackup

@@ -39,7 +39,8 @@ type Namespace interface {
 	ReadFile(_ context.Context, pod string, limit time.Duration, path string) ([]byte, error)
 }
 
-// Request is the flags of highwater recover-kubernetes. Recovery.FromBackup can also be CLAIM/FILE.
+// Request is the flags of highwater recover-kubernetes. Recovery.FromBackup is either a local file, or CLAIM/FILE for a
+// file in a PersistentVolumeClaim.
 type Request struct {
 	Name, Namespace string
 	Recovery        *lostquorum.Request
@@ -87,7 +88,8 @@ func Prepare(ctx context.Context, request Request, progress func(string)) (*Reco
 	return PrepareWith(ctx, request, client, nodes, nodes.close, progress)
 }
 
-// PrepareWith is [Prepare] with another way to Kubernetes and the nodes, such as a simulation.
+// PrepareWith is like [Prepare], but reaches Kubernetes through api and the nodes through nodes, so that tests can
+// simulate both.
 func PrepareWith(
 	ctx context.Context, request Request, api Namespace, nodes nodeapi.API, closeNodes func(), progress func(string),
 ) (*Recovery, error) {

@@ -110,7 +110,8 @@ func (k *Recovery) CheckLocks(ctx context.Context) error {
 	return nil
 }
 
-// StoreLineage writes the recovery's record, which includes the lineage, to the StatefulSet's annotation.
+// StoreLineage writes the recovery's state, which includes the history of cluster IDs and recoveries, to the
+// StatefulSet's annotation.
 func (k *Recovery) StoreLineage(ctx context.Context) error {
 	if b := k.facts.SourceBackup(); k.record.Lineage.Recovery.Backup == "" {
 		k.record.BackupCluster = ""
@@ -120,7 +121,8 @@ func (k *Recovery) StoreLineage(ctx context.Context) error {
 	return k.update(ctx, kubectl.Change{Replicas: k.set.Replicas})
 }
 
-// update adds the record to a change, and makes the change only if nobody else has changed the record or the spec.
+// update applies a change to the StatefulSet, along with the annotation that has the recovery's state. It does so only
+// if nobody else has changed that annotation or the spec.
 func (k *Recovery) update(ctx context.Context, change kubectl.Change) error {
 	k.record.Replicas = 0
 	if change.Replicas == 0 {

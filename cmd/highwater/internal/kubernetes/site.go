@@ -53,7 +53,8 @@ func (k *Recovery) Stop(ctx context.Context) error {
 	return k.awaitDeletion(ctx, lostquorum.IDsOf(f.Nodes))
 }
 
-// checkNothingIsLost looks at the running pods and the claims once more, because the user may have taken long to confirm.
+// checkNothingIsLost fails if stopping the pods is no longer safe, as when a running node has lost its files since the
+// plan was made. The user may have taken a long time to confirm the plan.
 func (k *Recovery) checkNothingIsLost(ctx context.Context) error {
 	f := &k.facts
 	for _, n := range f.Where(func(n *lostquorum.Node) bool { return f.Cluster.Views[n.ID].ClusterID != "" }) {
@@ -159,7 +160,8 @@ func (k *Recovery) SetAside(ctx context.Context, ids []string) error {
 			k.progress(fmt.Sprintf("moved the data of %s to %s", n.ID, bytes.TrimSpace(output)))
 		}
 		n.HasData, n.Data = false, lostquorum.Data{}
-		if k.hasPod(n) && k.set.Replicas > 0 { // delete the pod, because its next automatic restart can be minutes away
+		// Delete the pod, so that it starts again at once. Its next automatic restart could be minutes away.
+		if k.hasPod(n) && k.set.Replicas > 0 {
 			if err := k.api.DeletePods(ctx, n.ID); err != nil {
 				return err
 			}
@@ -169,8 +171,8 @@ func (k *Recovery) SetAside(ctx context.Context, ids []string) error {
 }
 
 // StartNewCluster starts the pods, and waits until the new cluster serves. It also waits until a second pod has become
-// a voter, which is as many as the paused cluster promotes. A change of voters after the recovery was finished would
-// make it necessary to finish the recovery again.
+// a voter; a paused cluster promotes no more than that. If the voters changed after the floor had been raised, the work
+// of finish-recovery would have to be repeated.
 func (k *Recovery) StartNewCluster(ctx context.Context) error {
 	f, c := &k.facts, k.cluster
 	if reasons := k.whyNotStart(f.Lineage.Recovery.Survivor); reasons != nil {

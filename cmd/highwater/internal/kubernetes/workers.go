@@ -80,7 +80,8 @@ func (k *Recovery) worker(ctx context.Context, claim string) (string, error) {
 	_, isNodes := k.ordinalOf(claim)
 	w := kubectl.Worker{Name: fmt.Sprintf("%s-recover-%s%d", k.request.Name, k.runID[:6], k.created), Claim: claim, Backups: !isNodes}
 	for _, pod := range k.found.Pods {
-		if slices.Contains(pod.Claims, claim) && !pod.Ended { // use the machine that has the volume attached
+		// If a pod is using the volume, schedule the temporary pod on the same machine, where the volume is attached.
+		if slices.Contains(pod.Claims, claim) && !pod.Ended {
 			w.Machine = cmp.Or(pod.Machine, w.Machine)
 		}
 	}

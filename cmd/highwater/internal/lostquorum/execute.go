@@ -103,7 +103,8 @@ func (r *Run) makeNewCluster(ctx context.Context) error {
 	if err == nil && made.Survivor != "" {
 		err = r.recoverSurvivor(ctx, &made)
 		if err != nil && made.Source == FromSurvivor && r.isUnchanged(ctx, survivor) {
-			// Roll the record back, so that the user can still abandon the recovery.
+			// The step has failed without changing the node's data. Restore the recovery's saved state from before the
+			// step, so that the user can still abandon the recovery.
 			err = errors.Join(err, Save(ctx, r.Site, func(record *Record) { *record = before }))
 		}
 	}

@@ -15,7 +15,8 @@ import (
 )
 
 // finishRecovery does the work of highwater finish-recovery: it raises the floor, and starts the sequences. It does not
-// repeat that work once the record has the phase Confirmed, because the sequences may then have issued values.
+// repeat that work once the recovery has reached the phase Confirmed, because the sequences may then have issued
+// values.
 func (r *Run) finishRecovery(ctx context.Context) error {
 	f := r.Site.Facts()
 	missing := f.missingFlags()

@@ -17,8 +17,8 @@ import (
 // SettleTime is enough for a cluster to notice a lost node, and to elect another leader.
 const SettleTime = 8 * time.Second
 
-// AwaitLossOfLeader gives nodes that have only just lost their quorum the time to notice that they have no leader. It then
-// updates the site's facts.
+// AwaitLossOfLeader gives nodes that have only just lost their quorum the time to notice that they have no leader. It
+// then updates site.Facts.
 func AwaitLossOfLeader(ctx context.Context, site Site, c *nodeapi.Cluster) error {
 	f := *site.Facts()
 	works := func() bool {
@@ -62,7 +62,8 @@ func DataOfRewritten(done recovery.Report) Data {
 	return Data{FoundCluster: done.NewCluster, Paused: true}
 }
 
-// DetailOf returns the message of the problem that highwater recover --json has printed among its log, or else all of stderr.
+// DetailOf returns the error message in the stderr of highwater recover --json, where it is one JSON line among the
+// log's lines. If there is no such line, it returns all of stderr.
 func DetailOf(stderr string) string {
 	for line := range strings.Lines(stderr) {
 		var problem wire.Problem

@@ -16,10 +16,10 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Request is the flags that both commands have.
+// Request is the flags that highwater apply --recover and highwater recover-kubernetes have in common.
 type Request struct {
 	Survivor   string
-	FromBackup string // the backup's name; the site reads it into Facts.Backup
+	FromBackup string // the value of --from-backup; Facts.Backup has the file that it names
 
 	WithoutBackup, DiscardData bool
 
@@ -37,20 +37,22 @@ type Request struct {
 	Confirm func(context.Context) bool
 }
 
-// Site is where the nodes run: on machines, or in Kubernetes. Its methods take nodes by their IDs. The methods that make
-// changes are listed in the order in which a recovery calls them.
+// Site is the environment in which a recovery inspects, stops and starts nodes: machines that are reached over ssh, or
+// a Kubernetes StatefulSet. Its methods take nodes by their IDs. The methods that make changes are listed in the order
+// in which a recovery calls them.
 type Site interface {
-	// Facts returns what the site has last observed, with the effects of its own steps since.
+	// Facts returns what was last observed about the nodes, updated with the effects of the recovery's steps since
+	// then.
 	Facts() *Facts
 	// Observe updates the facts about which nodes run. InspectData also updates the facts about each node's data.
 	Observe(context.Context) error
 	InspectData(context.Context) error
-	// WhyNotReady returns why the site's nodes cannot all be stopped and have their data set aside, according to the
-	// facts.
+	// WhyNotReady returns why the nodes cannot all be stopped and have their data set aside, judging by what was last
+	// observed.
 	WhyNotReady() []string
 
-	// TakeOver claims the site for this run, before any other change. CheckLocks fails if another run may have made a
-	// change since.
+	// TakeOver makes this run the one that may change the nodes, and is called before any other change. CheckLocks
+	// fails if another run may have made a change since then.
 	TakeOver(context.Context) error
 	CheckLocks(context.Context) error
 	StoreLineage(context.Context) error
@@ -80,10 +82,10 @@ type Facts struct {
 
 	Cluster nodeapi.State
 	Nodes   []*Node // the nodes of the new cluster
-	Leaving []*Node // the nodes being removed, which must not have a leader either
-	// Founders describes the empty nodes that would form a new cluster if there is no data and no backup. It is nil if
-	// the site cannot start empty nodes paused. Such a recovery then writes an empty cluster's data to one node
-	// instead.
+	Leaving []*Node // the nodes being removed, which are also checked for signs that the old cluster works
+	// Founders describes the empty nodes that would form a new cluster if there is no data and no backup. It is nil on
+	// Kubernetes, where the recovery cannot start empty nodes in the paused state. The recovery then writes an empty
+	// cluster's data to one node instead.
 	Founders *Founders
 
 	GuardMarks []recovery.GuardMark
@@ -98,7 +100,7 @@ type Facts struct {
 // Node is what a recovery knows about a node and its data directory.
 type Node struct {
 	ID string
-	// Unusable means that the site cannot reach the node. The fields below may then be unset.
+	// Unusable means that the recovery cannot reach the node. All other fields except ID may then be unset.
 	Unusable bool
 	// Crashing means that the node does not run, although nobody has stopped it.
 	Runs, Crashing bool
@@ -122,18 +124,19 @@ type Data struct {
 
 // Founders describes the empty nodes that would form a cluster without a backup.
 type Founders struct {
-	// CanForm means that the empty nodes can form a cluster by themselves. That requires that the member lists do not
-	// change, that no node is lost, and that every running node is paused.
+	// CanForm means that the empty nodes can form a cluster by themselves. That requires that the nodes'
+	// HIGHWATER_INITIAL_CLUSTER does not change, that no node is lost, and that every running node is paused.
 	CanForm bool
 	// HaveTokenFloor means that the nodes' settings have a fixed token floor, which keeps the tokens small.
 	HaveTokenFloor bool
 }
 
-// Words are the parts of the shared messages that name a site's own remedies.
+// Words are the parts of a recovery's error messages that differ between machines and Kubernetes. Each says what the
+// user should do.
 type Words struct {
 	NeedsNone    string // the remedy if the cluster works, and needs no recovery
-	StopOther    string // the remedy for a split brain
-	NeedsLevel   string // the remedy for a backup of a later feature level
-	NameCluster  string // the remedy for a backup of an unknown cluster
-	GiveUpMemory string // the remedy for a node that has lost its files, and gives no backup
+	StopOther    string // how to stop the other cluster of a split brain
+	NeedsLevel   string // what to do if a backup needs a higher feature level than the binary supports
+	NameCluster  string // how to confirm that a backup with an unknown cluster ID is the right one
+	GiveUpMemory string // how to give up the state of a node that has lost its files, and cannot be backed up
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Plan is what a recovery does at every site.
+// Plan is the part of a recovery's plan that is the same on machines and on Kubernetes.
 type Plan struct {
 	// Source is where a new cluster gets its state, or "" if the run continues with a cluster that has been started.
 	Source Source

@@ -13,7 +13,8 @@ const (
 	None Phase = iota
 	// Stopping means that nodes may be stopped, but that their files are unchanged.
 	Stopping
-	// Rewriting means that data may have been recovered or set aside. Every step can still be repeated.
+	// Rewriting means that highwater recover may have rewritten one node's data, and that other nodes' data may have
+	// been moved aside. Every step can still be repeated.
 	Rewriting
 	// Started means that the new cluster may have run, so its data must not be recovered or set aside again.
 	Started
@@ -43,7 +44,8 @@ type Record struct {
 // IsPending reports whether a recovery has begun, and is unfinished.
 func (r Record) IsPending() bool { return r.Phase != None && r.Phase != Finished }
 
-// IsRepeatable reports whether a recovery has begun, but has not started its cluster.
+// IsRepeatable reports whether a recovery has begun, but has not started its new cluster, so that its steps can safely
+// be taken again.
 func (r Record) IsRepeatable() bool { return r.Phase == Stopping || r.Phase == Rewriting }
 
 // IsHarmless reports whether the recovery has left every node's data as it was. That is never so for the source FromMemory,

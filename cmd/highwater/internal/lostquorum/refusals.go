@@ -118,7 +118,8 @@ func (f *Facts) whyNotContinue() (all []string) {
 	return all
 }
 
-// flags returns the request's flags that say where tokens and sequences continue.
+// flags returns the request's --guard, --sequence and --token-floor flags, as text. They say where tokens and sequences
+// continue.
 func (f *Facts) flags() (flags []string) {
 	for _, g := range f.GuardMarks {
 		flags = append(flags, "--guard "+g.Target)

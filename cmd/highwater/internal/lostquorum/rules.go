@@ -81,7 +81,8 @@ func (f *Facts) Continues() bool {
 	case record.NewCluster == "" && !made.Exists():
 		return f.Founders != nil && f.Founders.CanForm
 	}
-	// Also count a crashing node whose data is unreadable, because the data may only be locked.
+	// Find the nodes that have the new cluster's data. Include a crashing node whose data is unreadable, because the
+	// data may only be locked.
 	holders := IDsOf(f.Where(func(n *Node) bool { return f.HasNewData(n) || n.Crashing && n.Data.Problem != "" }))
 	if made.Exists() {
 		return recovery.IsMajority(holders, nodeapi.VotersOf(made.Current))
@@ -173,8 +174,8 @@ func (f *Facts) Source() Source {
 	return ""
 }
 
-// Candidates returns the nodes from which the new cluster may begin, the best first. Their order is certain only once
-// all are stopped.
+// Candidates returns the nodes on which the recovery could create the new cluster, the best first. Their order is
+// certain only once all nodes are stopped, and their logs no longer change.
 func (f *Facts) Candidates() []*Node {
 	if f.Survivor != "" {
 		return []*Node{f.Node(f.Survivor)}

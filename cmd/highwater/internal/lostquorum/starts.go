@@ -62,8 +62,8 @@ func (f *Facts) newClusterMayHaveRun() bool {
 	return f.Lineage.Recovery.Phase >= Started || slices.ContainsFunc(f.Nodes, isResumed)
 }
 
-// noteStarts saves the sequences' start values in the record, for a run that continues with a new cluster that an earlier
-// run has made.
+// noteStarts saves the sequences' start values in Lineage.Recovery, for a run that continues with a new cluster that an
+// earlier run has made.
 func (r *Run) noteStarts(ctx context.Context) error {
 	f := r.Site.Facts()
 	given, starts := f.Lineage.Recovery.givenStarts(), f.Starts

@@ -34,7 +34,8 @@ func (n *Node) State() string {
 	return "empty"
 }
 
-// Lines describes a plan in the order of its steps. It takes the site's lines for stopping the nodes, and for starting them.
+// Lines describes a plan in the order of its steps. stop and start are the lines about stopping and starting the nodes,
+// which differ between machines and Kubernetes.
 func (f *Facts) Lines(p *Plan, stop, start []Step) (lines []Step) {
 	line := func(action, id, format string, args ...any) {
 		lines = append(lines, Step{Action: action, Node: id, Text: fmt.Sprintf(format, args...)})

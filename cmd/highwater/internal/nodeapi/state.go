@@ -15,7 +15,8 @@ type State struct {
 	Views map[string]wire.Cluster // each node's own view, by node ID
 	// Failures says, by node ID, why each node that is not in Views gave no view.
 	Failures map[string]string
-	// Current is the most recent view of a node that belongs to a cluster, or zero.
+	// Current is the most up-to-date view, by Raft term and commit index, among the nodes that belong to a cluster. It
+	// is zero if no such node has responded.
 	Current wire.Cluster
 }
 

@@ -11,7 +11,7 @@ import (
 // cacheBytes limits the memory of the cache. It holds about 5,000 Kubernetes tokens.
 const cacheBytes = 8 << 20
 
-// verifiedToken is a token whose signature is from one of keys.
+// verifiedToken is an identity token whose signature is valid, with the set of keys that has verified it.
 type verifiedToken struct {
 	text   string
 	claims jwt.Claims

@@ -42,7 +42,7 @@ type issuer struct {
 
 	mu          sync.Mutex
 	due         time.Time     // when the next fetch starts, or the current one started
-	done        chan struct{} // closed when the next or current fetch ends
+	done        chan struct{} // closed when the running fetch ends or, if none runs, the next one
 	failing     bool
 	failures    int
 	lastSuccess time.Time
@@ -83,7 +83,7 @@ func (v *Verifier) startIssuer(url string) *issuer {
 // keepFresh fetches the issuer's keys whenever that is due, until ctx ends. A failure leaves the keys as they are.
 func (v *Verifier) keepFresh(ctx context.Context, i *issuer) {
 	logger := v.config.Logger.With("issuer", i.url)
-	var backoff time.Duration // zero after a success
+	var backoff time.Duration // the delay before the next retry; zero after a successful fetch
 	var logged time.Time
 	for i.awaitDue(ctx) {
 		keys, err := v.config.Fetcher.fetch(ctx, i.url)
@@ -150,7 +150,8 @@ func (i *issuer) awaitDue(ctx context.Context) bool {
 	}
 }
 
-// finish records the result of a fetch, and schedules the next. Jitter keeps the nodes from fetching together.
+// finish records the result of a fetch of the issuer's keys, and schedules the next fetch after the delay next. Jitter
+// keeps the nodes from fetching at the same time.
 func (i *issuer) finish(ok bool, next time.Duration) {
 	i.mu.Lock()
 	defer i.mu.Unlock()

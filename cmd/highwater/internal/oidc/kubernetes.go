@@ -42,7 +42,9 @@ func (k *Kubernetes) Issuer() string {
 func (k *Kubernetes) credential() (token, issuer string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	_ = k.readToken() // ignore the error: once the previous token expires, the API server's refusal is reported
+	// If the file is unreadable, keep using the previous token. Once that expires, the API server refuses it, and the
+	// fetch reports that error.
+	_ = k.readToken()
 	return k.token, k.issuer
 }
 

@@ -99,8 +99,8 @@ func (v *Verifier) Close() {
 	v.refreshers.Wait()
 }
 
-// Warnings returns a message, with this node as its implied subject, for each issuer whose tokens the node cannot verify
-// at all.
+// Warnings returns a message for each issuer whose tokens the node cannot verify at all. Each message begins with "it",
+// which stands for this node.
 func (v *Verifier) Warnings() (warnings []string) {
 	for url, i := range *v.issuers.Load() {
 		i.mu.Lock()
@@ -144,7 +144,8 @@ func (v *Verifier) verify(ctx context.Context, text string) (*verifiedToken, err
 	if i == nil {
 		return nil, auth.Unauthenticated("the auth file has no line for the token's issuer %.200q", claims.Issuer)
 	}
-	// An expired token may have been signed with a retired key, and should cause no fetch.
+	// Check the validity period before the signature. An expired token may have been signed with a key that the issuer
+	// has retired, and that unknown key would cause a useless fetch.
 	if err := checkPeriod(claims, v.config.Now()); err != nil {
 		return nil, err
 	}

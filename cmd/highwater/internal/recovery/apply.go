@@ -27,8 +27,8 @@ func ReadFacts(ctx context.Context, c *client.Client) (facts Facts, err error) {
 	return facts, nil
 }
 
-// CarryOut applies a plan. It can be interrupted at any point: its first step is atomic, and leaves each sequence that needs
-// a start frozen.
+// CarryOut applies a plan. It is safe to interrupt at any point. Its first step atomically raises the floor and freezes
+// each sequence that needs a start value, and a sequence stays frozen until a later step starts it.
 func CarryOut(ctx context.Context, c *client.Client, p *Plan) error {
 	bounded, err := raisePlannedFloor(ctx, c, p)
 	if err != nil {

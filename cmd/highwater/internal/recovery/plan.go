@@ -18,7 +18,8 @@ const LargeToken lease.Token = 1e14
 // not necessarily safe.
 const ChooseStart = "choose a start above the highest value in your own data, because the cluster may have forgotten values"
 
-// margin is added to the highest known number, to cover numbers that were issued but reached no guard.
+// margin is added to the highest known token or sequence value when a recovery chooses the floor. It covers numbers
+// that the lost cluster issued, but that no guard has seen.
 const margin = 100_000
 
 // Facts is what finish-recovery has read.
@@ -65,8 +66,8 @@ type Plan struct {
 	UnknownSequences []string `json:"unknown_sequences"`
 	// Overflowed has the nodes that could not record every refused request to start a sequence.
 	Overflowed []string `json:"overflowed_nodes,omitempty"`
-	// Unprotected lists the sequences in NeedStart of which the cluster remembers no value. If an application starts
-	// such a sequence itself, the cluster unfreezes it, and values can repeat.
+	// Unprotected lists the sequences that still need a start value, and of which the cluster remembers no issued
+	// value. If an application starts such a sequence itself, the cluster unfreezes it, and values can repeat.
 	Unprotected []string `json:"-"`
 }
 
@@ -87,7 +88,7 @@ const (
 	ActionFreeze Action = "freeze"
 	ActionStart  Action = "start"
 	ActionCreate Action = "create" // the cluster does not know the sequence, so it is created
-	ActionKeep   Action = "keep"   // unchanged: it already got its start value after the floor was raised
+	ActionKeep   Action = "keep"   // left alone, because the sequence was started after the floor was raised
 )
 
 // Starts reports whether the plan gives the sequence a start.
@@ -201,8 +202,8 @@ func (f Facts) restarted(q lease.Sequence) bool {
 	return f.Finished && q.Start == lease.StartExplicit && !q.Frozen
 }
 
-// changesStart reports whether start was given and may differ from the next value of q. The cluster does not report
-// that value until q has issued one.
+// changesStart reports whether the user has given a start value for the sequence q that may differ from its next value.
+// The cluster does not report the next value until q has issued a value, so until then any start counts as different.
 func changesStart(q lease.Sequence, start lease.Token) bool {
 	return start != 0 && !(q.Issued && start == q.Last+1)
 }
@@ -232,7 +233,9 @@ func (f Facts) floor(starts map[string]lease.Token) (floor lease.Token, reason s
 		if q.Start != lease.StartAutomatic {
 			continue
 		}
-		if !f.Finished { // the floor must also exceed this sequence, which can be far ahead of the tokens
+		// An automatic sequence continues above the floor. So the floor must exceed the sequence's last value, which
+		// can be far ahead of the tokens.
+		if !f.Finished {
 			atLeast(q.Last+margin, "the last value of %s plus %d", q.Name, margin)
 		}
 		atLeast(starts[q.Name]-1, "just below the start given for %s", q.Name)

@@ -14,9 +14,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// An endpoint may be a load balancer. balancerProbes is how many requests are sent to detect that, and balancerAttempts
-// is how many are sent to resume the nodes behind it. Even if it chooses at random among nine nodes, the former almost
-// always reach a second node, and the latter almost always reach all nine.
+// An endpoint may be a load balancer that picks a node at random. balancerProbes is how many requests are sent to
+// detect a load balancer; they almost always reach a second node. balancerAttempts is how many requests are sent to
+// resume the nodes behind it; they almost always reach every node, even of nine.
 const (
 	balancerProbes   = 20
 	balancerAttempts = 150
@@ -61,8 +61,9 @@ func (p *Plan) CheckSequences() error {
 		"run this command again, and add --sequence NAME=START for each, above your own data")
 }
 
-// ResumeIfSafe resumes the cluster for finish-recovery --resume. It fails in the cases in which highwater resume would warn
-// and ask, because --yes has confirmed only the plan.
+// ResumeIfSafe resumes the cluster for finish-recovery --resume. Where highwater resume would warn and ask for
+// confirmation, ResumeIfSafe fails instead. The user's --yes has confirmed only the recovery's plan, and not those
+// risks.
 func (r Cluster) ResumeIfSafe(ctx context.Context, plan *Plan) (done Resumption, _ error) {
 	const staysPaused = "the cluster stays paused"
 	if err := plan.CheckSequences(); err != nil {

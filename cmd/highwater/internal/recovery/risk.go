@@ -54,8 +54,8 @@ func (r Cluster) FindRisk(ctx context.Context, views []survey.View) Risk {
 }
 
 // pausedWhileOneIsDown reports whether grants have stopped while some voters are paused and some member is down. The
-// cluster may then refuse to report on a recovery, because it counts a silent voter as unpaused. Such a refusal does
-// not prove that the cluster grants leases.
+// cluster counts a silent voter as unpaused, so it may refuse a request for the recovery's status as if it were not
+// paused. The caller must not conclude from that refusal that the cluster grants leases.
 func pausedWhileOneIsDown(v survey.View) bool {
 	members := v.Cluster.Nodes
 	return slices.ContainsFunc(members, func(n wire.Node) bool { return !n.Healthy }) &&

@@ -47,7 +47,8 @@ func openAudit(path string, stderr io.Writer, logger hclog.Logger) (io.Writer, e
 	return a, nil
 }
 
-// open replaces a.file if the path can be opened, even if writing to the new file then fails.
+// open opens the audit log's path, and makes it a.file. The new file replaces the old one even if open then returns an
+// error, from failing to end a partial last line.
 func (a *auditFile) open() error {
 	file, err := os.OpenFile(a.path, os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {

@@ -148,12 +148,13 @@ func (t joinTarget) clusterID(ctx context.Context) (string, error) {
 	return "", cmp.Or(ctx.Err(), err)
 }
 
-// join asks for membership, unless the URLs lead to different clusters. It first tries a URL whose node knows a
-// leader, because any other node would hold the request for its --leader-wait.
+// join asks the cluster to add this node, unless the --join URLs lead to different clusters. It first tries a URL whose
+// node knows a leader, because any other node would hold the request until its --leader-wait has passed.
 func (t joinTarget) join(ctx context.Context, j cluster.Joiner) (string, error) {
 	config, err := t.tls()
 	if err != nil {
-		return "", errors.New(err.Error()) // drop the error's code, so that the join is retried: the files may be mid-rotation
+		// Drop the error's code, so that the join is retried. The TLS files may be in the middle of being replaced.
+		return "", errors.New(err.Error())
 	}
 	views, _ := t.survey(ctx, config) // ignore the error, which the request to join reports too
 	if ids, urls := t.clusters(views); len(ids) > 1 {
@@ -165,7 +166,8 @@ func (t joinTarget) join(ctx context.Context, j cluster.Joiner) (string, error) 
 	}
 	add := func(c *client.Client, err error) (string, error) {
 		if err != nil {
-			return "", errors.New(err.Error()) // drop the error's code, so that the join is retried: the key may be mid-rotation
+			// Drop the error's code, so that the join is retried. The API key may be in the middle of being replaced.
+			return "", errors.New(err.Error())
 		}
 		defer c.Close()
 		return c.AddNode(ctx, wire.AddNode{

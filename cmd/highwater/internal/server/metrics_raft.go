@@ -30,7 +30,8 @@ func addRaft(registry *prometheus.Registry) error {
 // becomes highwater_raft_leader_dispatch_log_seconds. Raft reports a dozen values for each entry on each node,
 // so unlike the library's own sink, this one does not allocate for a known series.
 type raftSink struct {
-	metrics.BlackholeSink // go-metrics calls only the methods with labels
+	// BlackholeSink supplies the rest of the interface. go-metrics calls only the methods that take labels.
+	metrics.BlackholeSink
 
 	mu     sync.Mutex
 	series map[string]raftSeries // by key and label values
@@ -43,8 +44,8 @@ type raftSeries struct {
 }
 
 var (
-	// Raft's samples are times, except those that match countedSample. Its gauges are not times, except those that
-	// match timeGauge (raft 1.7.3, raft-boltdb 2.3.1).
+	// These patterns say which of Raft's metrics are durations. A sample is a duration unless its name matches
+	// countedSample. A gauge is a duration only if its name matches timeGauge (raft 1.7.3, raft-boltdb 2.3.1).
 	countedSample = regexp.MustCompile(
 		`_(saturation|apply_batch_num|log_size|log_batch_size|logs_per_batch|write_capacity)$`)
 	timeGauge = regexp.MustCompile(`_(last_restore_duration|oldest_log_age)$`)

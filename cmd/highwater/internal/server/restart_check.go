@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// restartCheckInterval is how often a running node repeats the checks of its start.
+// restartCheckInterval is how often a running node checks that it could start again with its present files.
 const restartCheckInterval = 5 * time.Second
 
 // restartCheck detects changes to the node's files, such as its certificates, that would make the next start fail. A

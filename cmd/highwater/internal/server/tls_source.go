@@ -35,7 +35,7 @@ type tlsSource struct {
 
 	// Only the goroutine that calls reload and remind uses the following fields.
 	stamps   [3]os.FileInfo // each file's metadata at the last reload; nil for a missing file
-	retryAt  time.Time      // when to reconsider a certificate that was not adopted
+	retryAt  time.Time      // when to try again a new certificate that reload has not put to use
 	failure  string         // why the files could not be loaded at the last reload
 	remindAt time.Time
 }
@@ -192,7 +192,8 @@ func (s *tlsSource) reload(now time.Time) {
 	}
 }
 
-// newRejection returns why peers would reject the next files, provided that they accept the current ones.
+// newRejection returns why other nodes would reject the certificate in next. It returns nil if the current certificate
+// is invalid or would be rejected too, because nothing is then gained by keeping it.
 func (s *tlsSource) newRejection(next *loadedTLS, now time.Time) error {
 	current := s.loaded.Load()
 	if s.check == nil || !current.validAt(now) || s.check(current.Config) != nil {
@@ -201,7 +202,7 @@ func (s *tlsSource) newRejection(next *loadedTLS, now time.Time) error {
 	return s.check(next.Config)
 }
 
-// checkFiles returns why the files on disk would not work, whether or not they have been adopted.
+// checkFiles returns why the TLS files on disk would not work, whether or not the node is using them yet.
 func (s *tlsSource) checkFiles() error {
 	loaded, err := s.load()
 	switch {

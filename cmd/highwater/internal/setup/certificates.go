@@ -20,7 +20,8 @@ const (
 	caHint       = "restore the cluster's CA and its key in %s; to replace the CA, see Rotate the CA in docs/operate/security.md"
 )
 
-// caCopy returns m's copy of the CA file. It fails if the file's certificates would reject m's current certificate.
+// caCopy returns the file to write as m's copy of the cluster's CA file. It fails if no CA in that file has signed m's
+// current certificate.
 func (c *configuration) caCopy(m *member) (file, error) {
 	source := c.path(certsDir, caFile)
 	bundle, content, err := c.trustedCAs()
@@ -59,7 +60,8 @@ func (c *configuration) newCertificate(m *member, r Request) ([]file, error) {
 	hosts := union(nil, slices.Concat([]string{m.Host, peerHost}, m.hosts, c.names, r.Names)...)
 	m.nextHosts = hosts
 	certPath, keyPath := c.path(m.ID, m.ID+".crt"), c.path(m.ID, m.ID+".key")
-	_, unusable := textfile.KeyPair(certPath, keyPath) // the pair may not match, as after a kill between writing the two files
+	// Check that the key matches the certificate. It may not, if a run was killed between writing the two files.
+	_, unusable := textfile.KeyPair(certPath, keyPath)
 	lacks := func(host string) bool { return !slices.Contains(certs.Hosts(m.cert), host) }
 	if !r.Renew && m.cert != nil && unusable == nil && !slices.ContainsFunc(hosts, lacks) {
 		if time.Until(m.cert.NotAfter) < expiryNotice {

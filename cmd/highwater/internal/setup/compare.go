@@ -23,7 +23,7 @@ import (
 // reloadTime is enough for a node to load the auth file and the certificates that it has just been given.
 const reloadTime = 1500 * time.Millisecond
 
-// Comparison is what the running nodes show about a cluster's directory, as it was before an update.
+// Comparison lists how the running nodes differ from what the cluster's directory had before an update.
 type Comparison struct {
 	Differences []string
 	Unknown     []string // what could not be compared, and why
@@ -151,8 +151,9 @@ func (c *Comparison) compareMembers(listed map[string]string, forget []string, m
 	for _, id := range slices.Sorted(maps.Keys(absent)) {
 		switch {
 		case slices.Contains(forget, id):
-		// A cluster this small may have just been recovered, and the missing nodes cannot join until they get their
-		// files. So do not report a difference, which would advise against copying them.
+		// A cluster of one or two members may have just been recovered, and its other nodes cannot join until they get
+		// their files. So do not count an absent node as a difference, which would warn the user against copying the
+		// files.
 		case len(members) < 3:
 			c.cannotTell("%s is not a member: it has yet to join, as after a recovery, or this directory predates its removal", id)
 		default:

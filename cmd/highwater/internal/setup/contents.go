@@ -81,7 +81,7 @@ func (u *Update) AccessDuring() Access {
 		current = append(current, key)
 	}
 	for _, m := range u.c.members {
-		copied, _ := certs.Read(u.c.path(m.ID, caFile)) // a new node has no copy
+		copied, _ := certs.Read(u.c.path(m.ID, caFile)) // ignore the error: a new node has no CA file yet
 		a.extraCAs, current = append(a.extraCAs, copied...), union(current, m.settings.get("API_KEY"))
 	}
 	a.APIKeys = slices.DeleteFunc(union(current, a.APIKeys...), func(key string) bool { return key == "" })

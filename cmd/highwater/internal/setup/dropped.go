@@ -15,9 +15,9 @@ import (
 
 var errNoCluster = errors.New("the node belongs to no cluster yet")
 
-// CheckDropped fails unless a majority of the cluster's members stays in the member lists after the update. Otherwise
-// the listed machines could form a second cluster, while the others continue as the first. If no node responds, it
-// returns a warning that the user must confirm.
+// CheckDropped fails unless a majority of the cluster's members stays in HIGHWATER_INITIAL_CLUSTER after the update.
+// Otherwise the listed machines could form a second cluster, while the others continue as the first. If no node
+// responds, it returns a warning that the user must confirm.
 func (u *Update) CheckDropped(views []survey.View) (doubt string, _ error) {
 	current := currentViews(views)
 	if len(current) == 0 {
@@ -42,9 +42,9 @@ func (u *Update) CheckDropped(views []survey.View) (doubt string, _ error) {
 	return "", nil
 }
 
-// checkDroppedWithoutViews judges an update that drops addresses from the member lists, when no node could be asked
-// about the members. It returns an error if one of the failures shows that the cluster still runs, as a rejected API
-// key does. Otherwise it returns a warning.
+// checkDroppedWithoutViews judges an update that drops addresses from HIGHWATER_INITIAL_CLUSTER, when no node could be
+// asked about the members. It returns an error if one of the failures shows that the cluster still runs, as a rejected
+// API key does. Otherwise it returns a warning.
 func (u *Update) checkDroppedWithoutViews(failures []survey.View) (warning string, _ error) {
 	dropped := strings.Join(u.Dropped, ", ")
 	var causes []error

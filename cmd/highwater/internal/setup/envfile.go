@@ -15,7 +15,7 @@ import (
 // Its methods take and return names without the prefix HIGHWATER_.
 type envFile struct {
 	path, text  string
-	assignments []assignment // offsets into text, so only parse may change text
+	assignments []assignment // positions in text, so text must be changed only through the method parse
 	exported    bool         // whether new lines begin with "export"
 	changed     []string     // the variables that set has changed, with their prefix
 }
@@ -132,7 +132,8 @@ func (f *envFile) set(name, value string) {
 	f.parse(text + "HIGHWATER_" + name + "=" + shell.Quote(value) + "\n")
 }
 
-// check fails if the file has text with which the method set could overwrite or overlook a variable.
+// check fails if a line sets several variables, or has an unclosed quote. Setting a variable in such a file could
+// overwrite or overlook another assignment.
 func (f *envFile) check() error {
 	for _, a := range f.assignments {
 		value := f.text[a.start:a.end]

@@ -16,7 +16,7 @@ import (
 type keyFile struct {
 	path, text, added string
 	accepted          *auth.Keys // nil if the file has no key
-	revoked           []string   // names whose lines were removed from text, but are still in accepted
+	revoked           []string   // names of the keys deleted from text, which the field accepted still has
 }
 
 // keyLine is a line of an auth file, with the fields that identify its owner.

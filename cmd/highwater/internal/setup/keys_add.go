@@ -41,7 +41,8 @@ func AddKey(path string, line auth.Line) error {
 	if err != nil {
 		return err
 	}
-	if slices.Contains(raw, 0) { // UTF-16, to which UTF-8 cannot be appended
+	// A zero byte means that the file is UTF-16. UTF-8 cannot be appended to that, so rewrite the whole file.
+	if slices.Contains(raw, 0) {
 		return writeAll([]file{{path: path, content: f.content()}}, nil)
 	}
 	// Appending loses no line that another command adds at the same time.

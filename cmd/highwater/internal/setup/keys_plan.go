@@ -115,7 +115,7 @@ func (u *Update) issue(name string, rights ...string) (key string, _ error) {
 
 // describeKeys names the API keys that the auth file at path gains and loses when content replaces it.
 func describeKeys(path, content string) string {
-	old, _ := textfile.Read(path) // a copy that cannot be read has no keys to lose
+	old, _ := textfile.Read(path) // treat an unreadable file as having no keys
 	var parts []string
 	describe := func(verb string, lines, others []keyLine) {
 		var names []string

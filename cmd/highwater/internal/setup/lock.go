@@ -32,7 +32,8 @@ func lock(dir string) (unlock func(), _ error) {
 	return lockedfile.MutexAt(path).Lock()
 }
 
-// readInputs returns, by path, the contents of the files on which a plan depends. It leaves errors to their parsers.
+// readInputs returns, by path, the contents of the files on which a plan depends. An unreadable file counts as empty,
+// because the code that parses the file reports the error.
 func (c *configuration) readInputs() map[string]string {
 	paths := []string{c.path(authFile), c.path(operatorFile), c.path(certsDir, caFile), c.path(certsDir, caKeyFile)}
 	ids, _ := nodeDirs(c.dir)

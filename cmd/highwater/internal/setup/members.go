@@ -55,7 +55,9 @@ func (c *configuration) listed() (list []entry) {
 	return list
 }
 
-// memberList returns every node that is listed or has a directory, at its current address. Listed nodes keep their order.
+// memberList returns the entries for a new HIGHWATER_INITIAL_CLUSTER: every node that an existing value of that setting
+// names or that has a directory, except the IDs in without. Each has its current address, and the existing order is
+// kept.
 func (c *configuration) memberList(without []string) (list []entry) {
 	all := c.listed()
 	for _, m := range c.members {
@@ -104,7 +106,7 @@ func (c *configuration) whyAbsent(e entry) error {
 	return hint.With(fmt.Errorf("%s is missing, but the member list names %s", path, e), missingHint, e.id)
 }
 
-// planMembers adds, moves and forgets nodes, and makes every member list name all remaining nodes.
+// planMembers adds, moves and forgets nodes, and makes each node's HIGHWATER_INITIAL_CLUSTER name all remaining nodes.
 func (u *Update) planMembers(r Request) error {
 	c := u.c
 	before, nodeURLs := union(c.listed(), c.memberList(nil)...), c.urls()
@@ -131,8 +133,8 @@ func (u *Update) planMembers(r Request) error {
 		return err
 	}
 	for _, m := range c.members {
-		// A node needs a restart if its old member list lacks a majority of the new members. It warns about that
-		// outdated list until it is restarted.
+		// A node needs a restart if its old HIGHWATER_INITIAL_CLUSTER lacks a majority of the new members. It warns
+		// about that outdated list until it is restarted.
 		remaining := slices.DeleteFunc(m.listed(), func(e entry) bool { return c.member(e.id) == nil })
 		if m.isNew {
 			u.Added = append(u.Added, m.ID)

@@ -80,8 +80,8 @@ func (n Node) sharesMachineWith(other Node) bool {
 	return n.ID != other.ID && (n.Host == other.Host || n.onLoopback() && other.onLoopback())
 }
 
-// listener returns the node with the host on which it listens. For a name, that is every interface, because the machine
-// itself may resolve its name to a loopback address, as Debian does.
+// listener returns n with Host changed to the address on which the node should listen. A node that is known by a host
+// name listens on every interface, because its own machine may resolve that name to a loopback address, as Debian does.
 func (n Node) listener() Node {
 	switch {
 	case net.ParseIP(n.Host) != nil:

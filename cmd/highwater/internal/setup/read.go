@@ -24,7 +24,7 @@ type configuration struct {
 	warnings []string
 	inputs   map[string]string // the result of readInputs, before anything was parsed
 
-	inherit bool   // Request.Inherit
+	inherit bool   // whether new nodes get the settings and files that all other nodes share
 	bundle  []byte // the new content of the CA file, if this update is a step of a CA rotation that changes it
 	signer  string // the directory of the CA that signs certificates, if a CA rotation changes it
 }

@@ -23,12 +23,13 @@ func WithReplaced(settings []byte, ids []string) []byte {
 	return []byte(f.text)
 }
 
-// MarkReplaced is [MarkFormed] for [ReplacesSetting].
+// MarkReplaced sets [ReplacesSetting] to ids for each node in a cluster's directory, and makes no other update. It
+// reports whether any node's settings have changed.
 func MarkReplaced(dir string, ids []string) (changed bool, _ error) {
 	return mark(dir, replaces, strings.Join(ids, ","))
 }
 
-// replaced returns the clusters that any member replaces.
+// replaced returns the cluster IDs that any node has in HIGHWATER_REPLACES, sorted.
 func (c *configuration) replaced() (ids []string) {
 	for _, m := range c.members {
 		ids = append(ids, Replaced([]byte(m.settings.text))...)

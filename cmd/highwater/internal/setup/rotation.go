@@ -18,7 +18,8 @@ const (
 	Finish = "finish" // stops trusting the old CAs
 )
 
-// planRotation plans the changes in the CA's directory. They precede the changes to the nodes, which depend on them.
+// planRotation plans the changes that a step of a CA rotation makes in the CA's directory. These changes are written
+// first, because the changes to the nodes' files depend on them.
 func (u *Update) planRotation(step string) error {
 	c := u.c
 	begun := exists(c.path(certsDir, nextCADir))
@@ -60,7 +61,8 @@ func (u *Update) planRotation(step string) error {
 	return nil
 }
 
-// nextCA reads the new CA or, unless the rotation has begun, generates it.
+// nextCA returns the CA to which a rotation changes. It reads that CA if the rotation has begun, and otherwise
+// generates it.
 func (u *Update) nextCA(begun bool) (*x509.Certificate, error) {
 	dir, path := u.c.path(certsDir, nextCADir), u.c.path(certsDir, nextCADir, caFile)
 	if begun {

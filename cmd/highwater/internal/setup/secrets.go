@@ -47,9 +47,9 @@ func isSharedWithGroup(dir string) bool {
 	return false
 }
 
-// protectSecrets removes the world's access to secrets. Git keeps no modes, and copying a clone would carry its modes
-// to the machines. The group's access stays only if a team shares the directory. A failure is only a warning, because
-// the directory may be read-only.
+// protectSecrets restricts the modes of secret files that every user can read, as they are after git clone. Copying the
+// files to the machines would otherwise carry those modes along. The group keeps its access only if a team shares the
+// directory. A failure is only a warning, because the directory may be read-only.
 func (u *Update) protectSecrets() {
 	remove := fs.FileMode(0o077)
 	if isSharedWithGroup(u.c.absoluteDir) {

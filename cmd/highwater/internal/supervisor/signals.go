@@ -43,7 +43,8 @@ var ignored = func() (set signalSet) {
 	return set
 }()
 
-// catchSignals subscribes to the forwarded signals. Signals that were ignored stay ignored, in child processes too.
+// catchSignals subscribes to the signals that are forwarded to the job. Signals that this process was started to ignore
+// stay ignored, in child processes too.
 func catchSignals() chan os.Signal {
 	signals := make(chan os.Signal, 16)
 	for _, sig := range forwarded {

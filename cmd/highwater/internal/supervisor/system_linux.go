@@ -13,13 +13,14 @@ import (
 
 const (
 	hasSubreaper = true
-	sharedClock  = unix.CLOCK_BOOTTIME // counts system suspend
+	sharedClock  = unix.CLOCK_BOOTTIME // a monotonic clock that keeps running during a system suspend
 )
 
 // executable names the running binary, even after an upgrade has replaced the file.
 func executable() (string, error) { return "/proc/self/exe", nil }
 
-// setProcessName replaces "exe" in the output of ps and top.
+// setProcessName sets the name that ps and top show. A process that was started from /proc/self/exe is otherwise called
+// "exe".
 func setProcessName(name string) { _ = os.WriteFile("/proc/self/comm", []byte(name), 0) }
 
 // setSubreaper makes this process adopt its orphaned descendants.
@@ -70,7 +71,7 @@ func parseStat(pid int, stat string) (process, bool) {
 	}
 	return process{
 		pid: pid, parent: number(parent), group: number(group), session: number(session), name: name,
-		exited: fields[state] == "Z" && number(threads) <= 1, // other threads can outlive the main one
+		exited: fields[state] == "Z" && number(threads) <= 1, // a zombie main thread can have live threads
 	}, true
 }
 

@@ -30,7 +30,7 @@ func everyProcess(process) bool { return true }
 type tree struct {
 	group     int       // the job's own process group, or zero
 	excluded  []int     // descendants that are not part of the job
-	signalled []process // the members at the last signal, which may have become orphans since
+	signalled []process // the job's processes when it was last signalled; they may have become orphans since
 }
 
 // excludeExisting leaves out the current descendants, such as the agent in "agent & exec highwater lock".

@@ -21,7 +21,7 @@ const pollInterval = 100 * time.Millisecond
 type watchdog struct {
 	Job
 	job            tree
-	group, session int // the caller's process group and session
+	group, session int // the process group and session of the process that started the watchdog
 
 	pid       int // the command's PID; zero once the command is reaped
 	status    syscall.WaitStatus
@@ -39,7 +39,8 @@ func runWatchdog(fd int) {
 	reports, orders := gob.NewEncoder(conn), receive[order](conn)
 	send := func(r report) { _ = reports.Encode(r) } // ignore errors: if the supervisor has died, the channel orders closes
 
-	// Until the job starts we are in the caller's process group, and must survive its signals.
+	// Catch signals now. Until the job starts, the watchdog is in the process group of the process that started it, and
+	// must survive signals to that group.
 	catchSignals()
 	for _, sig := range []syscall.Signal{syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU} {
 		if !isIgnored(sig) {
@@ -171,7 +172,8 @@ func (w *watchdog) terminate() {
 	}
 }
 
-// beginTermination notes whether the command has already exited.
+// beginTermination marks the job as terminating. If the command has already exited, it records in w.leftBehind a
+// process that has kept the job running.
 func (w *watchdog) beginTermination() {
 	if !w.terminating && w.pid == 0 && w.straggler.pid != 0 {
 		w.leftBehind = &LeftBehind{PID: w.straggler.pid, Name: w.straggler.name, Code: w.code()}
@@ -229,7 +231,8 @@ func (w *watchdog) finished() bool {
 
 func (w *watchdog) needsLease(p process) bool { return w.terminating || !w.detached(p) }
 
-// stragglerRuns reports whether the straggler still runs. It saves a scan of the whole process table at each poll.
+// stragglerRuns reports whether the process that was last seen running after the command exited still runs. Checking
+// that one process saves a scan of the whole process table at each poll.
 func (w *watchdog) stragglerRuns() bool {
 	p, ok := findProcess(w.straggler.pid)
 	return ok && p == w.straggler

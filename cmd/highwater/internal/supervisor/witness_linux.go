@@ -33,14 +33,16 @@ func newWitness() *witness {
 	defer unix.PthreadSigmask(unix.SIG_SETMASK, &previous, nil)
 	for _, path := range []string{"/bin/cat", "cat"} {
 		cat := exec.Command(path)
-		if _, err := cat.StdinPipe(); err == nil && cat.Start() == nil { // the pipe closes when we exit
+		// Give cat a pipe as its stdin, so that it exits when this process does.
+		if _, err := cat.StdinPipe(); err == nil && cat.Start() == nil {
 			return &witness{cat: cat}
 		}
 	}
 	return &witness{}
 }
 
-// received reports whether the group has received sig since the last call with the same signal.
+// received reports whether this process's whole process group has received sig since the last call with the same
+// signal.
 func (w *witness) received(sig syscall.Signal) bool {
 	next := newWitness() // replace the cat process, because its pending signals cannot be cleared
 	seen := w.close()

@@ -39,7 +39,7 @@ type Health struct {
 	Views []View `json:"-"`
 }
 
-// degrade adds causes, any of which rules out the state healthy.
+// degrade adds causes to c. If there are any, a healthy state becomes degraded.
 func (c *Health) degrade(causes ...string) {
 	c.Causes = append(c.Causes, causes...)
 	if len(causes) > 0 && c.State == Healthy {
@@ -47,7 +47,8 @@ func (c *Health) degrade(causes ...string) {
 	}
 }
 
-// addFull adds the cluster's reason for being full, if it has one.
+// addFull adds why the cluster refuses requests for lack of memory, unless why is empty. A healthy state then becomes
+// Full.
 func (c *Health) addFull(why string) {
 	if why == "" {
 		return
@@ -66,8 +67,8 @@ func (e Endpoints) CheckCluster(ctx context.Context, c *client.Client) (Health, 
 		return Health{}, readErr
 	}
 	for {
-		// Count only polls since this command began, because a view can still show a member as healthy that has just
-		// stopped.
+		// Trust only the health reports that the nodes have exchanged since this command began. An older report can
+		// show a member as healthy although it has just stopped.
 		age := time.Since(began)
 		seen, err := e.BestView(ctx, c)
 		switch {
@@ -97,8 +98,9 @@ func (e Endpoints) CheckCluster(ctx context.Context, c *client.Client) (Health, 
 	}
 }
 
-// Judge judges a cluster that has a quorum, by one node's view. A voter counts as healthy only if it responded to a poll
-// within maxAge. current is false if some voter has neither responded that recently nor been found unhealthy.
+// Judge rates the health of a cluster that has a quorum, from one node's view. A voter counts as healthy only if that
+// node has heard from it within maxAge. current is false if some voter has neither responded that recently nor been
+// found unhealthy.
 func Judge(seen wire.Cluster, maxAge time.Duration) (_ Health, current bool) {
 	voters := slices.DeleteFunc(slices.Clone(seen.Nodes), func(n wire.Node) bool { return n.Role == wire.RoleNonvoter })
 	causes, paused, granting, current := []string{}, false, 0, true

@@ -66,8 +66,9 @@ func unreachableVoters(ctx context.Context, nodes Endpoints, seen wire.Cluster, 
 	return slices.DeleteFunc(causes, func(cause string) bool { return cause == "" })
 }
 
-// InUnusableFamily reports whether a failed address belongs to a name that responds only in the other address family, as
-// a dual-stack load balancer does to a caller without IPv6.
+// InUnusableFamily reports whether the request of v has failed only because this caller cannot use its IP version. That
+// is assumed if the endpoint's name responds over the other IP version, and never over this one, as a dual-stack load
+// balancer does for a caller without IPv6.
 func InUnusableFamily(v View, views []View) bool {
 	responds := func(ipv6 bool) bool {
 		return slices.ContainsFunc(views, func(other View) bool {
@@ -78,14 +79,15 @@ func InUnusableFamily(v View, views []View) bool {
 	return !v.FailedOnCertificate() && !IsRefusal(v.Err) && !responds(ipv6) && responds(!ipv6)
 }
 
-// tryVoter returns why the API at an advertised address is unusable, given at least one endpoint that failed.
+// tryVoter returns why this caller cannot use a voter's API at the address that the voter advertises, or nil. failed
+// has the endpoints whose requests have failed, and must not be empty.
 func tryVoter(ctx context.Context, nodes Endpoints, address string, failed []View) error {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	for _, v := range failed {
-		// If this voter's endpoint has failed because of the API key or the certificate, return that error. The request
-		// below would miss both: it sends no API key, and uses the advertised address instead of the name that clients
-		// use.
+		// If this voter's endpoint has failed because of the API key or the certificate, return that error. A request
+		// to /readyz would reveal neither problem: it sends no API key, and uses the advertised address instead of the
+		// name that clients use.
 		if (v.FailedOnCertificate() || IsRefusal(v.Err)) && v.LeadsTo(ctx, address) {
 			return v.Err
 		}

@@ -10,8 +10,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// BestView returns the most trustworthy view of the cluster that the endpoints have; see [Rank]. While that view is a
-// joining node's, it asks again for a short time, because a load balancer may choose another node.
+// BestView returns the most trustworthy view of the cluster that the endpoints have; see [Rank]. If the best view is
+// from a node that is still joining, BestView asks again for a short time, because a load balancer may choose another
+// node.
 func (e Endpoints) BestView(ctx context.Context, c *client.Client) (wire.Cluster, error) {
 	const patience, pause = 2 * time.Second, 100 * time.Millisecond
 	seen, err := c.Cluster(ctx)

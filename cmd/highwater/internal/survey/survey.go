@@ -23,7 +23,7 @@ type Endpoints struct {
 	Config func() (client.Config, error)
 }
 
-// AskAll asks all destinations concurrently.
+// AskAll asks every address of every endpoint for its view of the cluster, concurrently.
 func (e Endpoints) AskAll(ctx context.Context) []View {
 	all := e.Destinations(ctx)
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
@@ -37,7 +37,7 @@ func (e Endpoints) AskAll(ctx context.Context) []View {
 	return views
 }
 
-// Ask returns one destination's view, without failing over to another.
+// Ask returns the view of the cluster that the node at d reports. It does not fail over to another node.
 func (e Endpoints) Ask(ctx context.Context, d Destination) View {
 	c, err := e.ClientOf(d)
 	if err != nil {

@@ -70,7 +70,8 @@ func ByCluster(views []View) map[string][]string {
 	return clusters
 }
 
-// ServingFirst reorders views so that no request waits for a lost machine or an empty node while another can respond.
+// ServingFirst puts the views of healthy nodes that know a leader first. A caller that tries the nodes in order then
+// does not wait for a lost machine or an empty node.
 func ServingFirst(views []View) []View {
 	serving := slices.DeleteFunc(slices.Clone(views), func(v View) bool { return !v.Serves() })
 	return append(serving, slices.DeleteFunc(slices.Clone(views), View.Serves)...)
@@ -79,8 +80,8 @@ func ServingFirst(views []View) []View {
 // How far a node's list of members can be trusted, in rising order.
 const (
 	RankEmpty      = iota // the node waits to join, or for its first snapshot
-	RankInitial           // the node has no cluster, and lists its --initial-cluster
-	RankLeaderless        // the node may be cut off
+	RankInitial           // the node belongs to no cluster yet, and only reports its --initial-cluster
+	RankLeaderless        // the node knows no leader, so it may be cut off and outdated
 	RankJoining           // the node has not yet applied the log entry that made it a member
 	RankBehind            // the node is a member, but unhealthy
 	RankCurrent

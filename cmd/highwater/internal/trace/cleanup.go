@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// maxLockedTables is how many waits for a table's lock may fail before the removal of the triggers stops.
+// maxLockedTables is how many times a trace's cleanup may fail to get a table's lock before it gives up removing the
+// triggers.
 const maxLockedTables = 3
 
 // readObjects returns the statements that drop the triggers, by table, and the names of the trace's log tables.

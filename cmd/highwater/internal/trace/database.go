@@ -19,7 +19,8 @@ type Database interface {
 	log() string
 	createLog() []string
 	dropLog() []string
-	// createTriggers numbers a table's triggers from first, in the order of operations.
+	// createTriggers returns the statements that create a table's triggers. The triggers are numbered from first, in
+	// the order of the variable operations.
 	createTriggers(t table, first int) []string
 	// objects returns a query that finds what a trace has created. For each trigger, it returns the trigger's table and
 	// the statement that drops the trigger. If the log table exists, a further row has its name and an empty statement.

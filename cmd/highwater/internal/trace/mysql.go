@@ -44,7 +44,8 @@ func (m mysql) lock(ctx context.Context) (traceLock, error) {
 	return traceLock{ping: conn.PingContext, release: func() { conn.Close(); m.reconnect() }}, nil
 }
 
-// check tests the privileges without which a trigger would reject writes, or the log could not be removed.
+// check returns the database's name. It fails if there is no guard, or if the user lacks a privilege that a trace
+// needs. Without those privileges, the triggers would make writes fail, or the log table could not be dropped.
 func (m mysql) check(ctx context.Context) (name string, err error) {
 	var guarded bool
 	err = m.scan(ctx, "SELECT DATABASE(), COUNT(*) > 0 FROM fence.protected WHERE table_schema = DATABASE()", &name, &guarded)
@@ -180,8 +181,8 @@ func (mysql) createTriggers(t table, first int) (all []string) {
 	return all
 }
 
-// objects implements [Database]. Its query searches the whole server if the connection has no application's database, as
-// with fence status.
+// objects implements [Database]. Its query searches the whole server if the connection's default database is not an
+// application's, as with fence status.
 func (mysql) objects() string {
 	const inScope = "(IFNULL(DATABASE(), 'fence') = 'fence' OR CAST(%s AS BINARY) = DATABASE())"
 	return "SELECT CONCAT(TRIGGER_SCHEMA, '.', EVENT_OBJECT_TABLE), CONCAT('DROP TRIGGER ', TRIGGER_NAME) FROM " +

@@ -51,8 +51,8 @@ func (p postgres) lock(ctx context.Context) (traceLock, error) {
 	}, nil
 }
 
-// check implements [Database]. It reads only the catalog, because the tables' owner may have no access to a guard that a
-// superuser installed.
+// check implements [Database]. It detects the guard from the system catalog alone, because the user's role may have no
+// access to a guard that a superuser installed.
 func (p postgres) check(ctx context.Context) (name string, err error) {
 	var guarded, mayCreate bool
 	err = p.scan(ctx, `SELECT current_database(), has_database_privilege(current_database(), 'CREATE'),
@@ -129,7 +129,8 @@ func (postgres) createLog() []string {
 		fmt.Sprintf("INSERT INTO fence_trace.log (number) VALUES (%d)", firstRow),
 		postgresFunction,
 		"REVOKE ALL ON FUNCTION fence_trace.count_rows FROM PUBLIC",
-		// A role that can dump the guard must be able to dump the log, or its pg_dump fails.
+		// Let every role that can read the guard's tables read the trace's log table too. Otherwise that role's pg_dump
+		// would fail during a trace.
 		`DO $$ DECLARE v_role regrole; BEGIN
 		  FOR v_role IN SELECT r.oid FROM pg_roles r, pg_class c WHERE c.relnamespace = to_regnamespace('fence')
 		      AND c.relname = 'settings' AND r.rolname !~ '^pg_' AND has_table_privilege(r.oid, c.oid, 'SELECT') LOOP
@@ -150,7 +151,8 @@ func (postgres) createTriggers(t table, first int) (all []string) {
 	const newRows, oldRows = "REFERENCING NEW TABLE changed", "REFERENCING OLD TABLE changed"
 	rows := map[string]string{"insert": newRows, "update": newRows, "delete": oldRows}
 	for i, operation := range operations {
-		// ALWAYS includes the sessions that have set session_replication_role, as bulk loaders do.
+		// ENABLE ALWAYS makes the trigger fire even in sessions that have set session_replication_role, as bulk loaders
+		// do.
 		all = append(all, fmt.Sprintf(`CREATE TRIGGER %s AFTER %s ON %s %s EXECUTE FUNCTION fence_trace.count_rows(%d);
 			ALTER TABLE ONLY %[3]s ENABLE ALWAYS TRIGGER %[1]s`, triggerName(first+i), operation, t.name, rows[operation], first+i))
 	}

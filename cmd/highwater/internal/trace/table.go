@@ -17,7 +17,8 @@ type table struct {
 	storage      string   // the table's storage IDs, whose change reveals a TRUNCATE that fired no trigger
 }
 
-// root names the table that the application knows: for a chunk of TimescaleDB, that is its hypertable.
+// root returns the name of the topmost table that t is a partition of or inherits from, or else t's own name. That is
+// the name that the application knows, such as the hypertable of a TimescaleDB chunk.
 func (t table) root() string {
 	if len(t.ancestors) > 0 {
 		return t.ancestors[0]

@@ -72,7 +72,7 @@ type trace struct {
 	result  Result
 }
 
-// prepare chooses the tables, asks for confirmation and creates the log.
+// prepare chooses the tables, asks for confirmation and creates the table in which the triggers count writes.
 func (t *trace) prepare(ctx context.Context, o Options) (err error) {
 	if t.result.Database, err = t.check(ctx); err != nil {
 		return err
@@ -122,7 +122,8 @@ func (t *trace) addTriggers(ctx context.Context) error {
 	return err
 }
 
-// compareTables records the changes to the tables that their triggers could not see.
+// compareTables lists the tables again, and marks the trace as incomplete for each change that its triggers could not
+// see, such as a table that was dropped or renamed.
 func (t *trace) compareTables(ctx context.Context) error {
 	t.reconnect()
 	after, err := t.tables(ctx)
