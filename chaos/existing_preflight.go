@@ -134,8 +134,8 @@ func (p probe) explain(who string, err error) error {
 	return hint.With(fmt.Errorf("%s cannot %s, so no fault was injected: %s%v", who, p.what, status, err), "%s", remedy)
 }
 
-// The probes below do not fail if their lease or session has disappeared. They test only that a request is accepted,
-// and leave the invariants to Check.
+// tryLease, like the other checks that precede a run, does not fail if its lease or session has disappeared. These
+// checks test only that the cluster accepts a request, and leave the invariants to Check.
 
 func (e *existing) tryLease(ctx context.Context) error {
 	err := e.acquireAndRelease(ctx, e.request())

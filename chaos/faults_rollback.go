@@ -43,7 +43,8 @@ func (e episode) rollback(ctx context.Context) (string, error) {
 // rollBackAllBut is rollback with one node that keeps its data, or none if spared is -1.
 func (e episode) rollBackAllBut(ctx context.Context, spared int) (string, error) {
 	c := e.cluster
-	if _, err := e.issue(c.Endpoints()); err != nil { // creates the sequence
+	// Take a first value, so that the sequence exists in the copies of the data directories.
+	if _, err := e.issue(c.Endpoints()); err != nil {
 		return "", err
 	}
 	if v, err := c.View(ctx, 0); err != nil || lease.Token(v.Floor) > lease.AutoFloor(time.Now().Unix()) {
@@ -88,9 +89,10 @@ func (e episode) rollBackAllBut(ctx context.Context, spared int) (string, error)
 // awaitQuarantine returns the node that has stopped serving because its state diverged, or -1 once all nodes have
 // stayed ready for quarantineTime.
 //
-// After a rollback, the node that kept its newer data must not serve unless it wins the election. If it wins, a
-// rolled-back node may diverge instead: that node may have led briefly, in a term that both logs use, and so have
-// entries of both. Only the comparison of state digests reveals that, which takes a moment.
+// A rollback replaces the data directories of all nodes, or of all but one, with earlier copies. The node that kept its
+// newer data must not serve unless it wins the election. If it wins, a rolled-back node may diverge instead: that node
+// may have led briefly, in a term that both logs use, and so have entries of both. Only the comparison of state digests
+// reveals that, which takes a moment.
 func (in *injector) awaitQuarantine() int {
 	for readySince := time.Now(); time.Since(readySince) < quarantineTime && in.repairCtx.Err() == nil; {
 		for i := range in.cluster.Size() {
@@ -130,7 +132,8 @@ func (in *injector) issue(endpoints []string) (got issued, _ error) {
 }
 
 // issueAfterCopying kills all nodes and copies their directories. It then runs them at API addresses that the workloads
-// do not know, until they have issued something.
+// do not know, until they have issued a token and a sequence value, and kills them again. It returns that token and
+// value, which the copies lack.
 func (in *injector) issueAfterCopying(copies string) (lost issued, err error) {
 	c := in.cluster
 	ports, err := freeport.Pick(c.Size())

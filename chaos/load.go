@@ -114,8 +114,8 @@ func (l Load) Run(ctx context.Context, history *History) {
 	}
 	turns := slices.DeleteFunc(l.selected(), func(w workload) bool { return w.dedicated > 0 })
 	if len(turns) == 0 {
-		// Only workloads with their own clients were selected. Give the other clients the first workload, because
-		// events and outages are visible only with traffic.
+		// All selected workloads have clients of their own, which leaves the general clients without work. Give them
+		// the first of all workloads, because events and outages are visible only with traffic.
 		turns = workloads[:1]
 	}
 	start("c", l.Clients, func(w *worker, ctx context.Context) {
@@ -147,7 +147,7 @@ type worker struct {
 	load     Load
 	caller   *Caller
 	number   int
-	endpoint int // index modulo the number of endpoints
+	endpoint int // the index of the endpoint in use, modulo the number of endpoints
 	random   *rand.Rand
 	level    int // the highest feature level that the cluster has reported
 }

@@ -36,7 +36,7 @@ type Config struct {
 
 	// Endpoints are the URLs of an existing cluster.
 	Endpoints []string
-	// Commands are shell commands, each of which injects a fault into that cluster and repairs it.
+	// Commands are shell commands, each of which injects a fault into the cluster at Endpoints and repairs it.
 	Commands []string
 	// Tolerate are like Commands, but no holder may lose its lease because of such a command.
 	Tolerate []string
@@ -193,8 +193,8 @@ func (r *run) setDeadlines(ctx context.Context) (stop func()) {
 	}
 }
 
-// mayShareDisk reports whether a stall of this machine's disk can make a holder lose its lease, which the availability
-// check would count as a violation.
+// mayShareDisk reports whether the nodes may write to this machine's own disk, in a run that checks for lost leases. A
+// stall of that disk can make a holder lose its lease, which must not count as the cluster's violation.
 func (r *run) mayShareDisk() bool {
 	if r.existing != nil {
 		return len(r.Tolerate) > 0 && anyLoopback(r.Endpoints)
@@ -269,7 +269,7 @@ func (r *run) start() error {
 	return nil
 }
 
-// disks creates n disks, or none.
+// disks creates n disks. If one cannot be created, it closes the others and returns none.
 func (r *run) disks(n int) (all []*Disk, err error) {
 	for i := range n {
 		disk, err := NewDisk(filepath.Join(r.Dir, fmt.Sprintf("disk%d", i+1)))

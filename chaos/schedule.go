@@ -26,8 +26,8 @@ func (r *run) injectFaults() {
 	for n := uint64(1); r.faultCtx.Err() == nil; n++ {
 		pause(r.faultCtx, time.Duration(random.IntN(800))*time.Millisecond)
 		if len(r.Tolerate) > 0 {
-			// Keep the faults apart. The checker excuses a lost lease if two faults are closer than this, so the run
-			// would prove nothing about either.
+			// Pause between two faults. The checker excuses a lost lease if two faults are closer together than this
+			// pause, so the run would prove nothing about either fault.
 			pause(r.faultCtx, holdTTL*2/3)
 		}
 		if len(kinds) == 0 || r.faultCtx.Err() != nil {
@@ -138,8 +138,8 @@ func (r *run) awaitRecovery(f fault) bool {
 			return
 		}
 		pause(ctx, returnTime)
-		// Keep waiting for the recovery until the run ends. A fault that the cluster must tolerate may start only on a
-		// healthy cluster.
+		// The minimum time for the recovery has passed, but keep waiting until the run ends. The next command of
+		// Config.Tolerate could not start anyway, because it needs a healthy cluster.
 		select {
 		case <-r.faultCtx.Done():
 		case <-ctx.Done():

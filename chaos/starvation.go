@@ -43,7 +43,8 @@ func runFor(ctx context.Context, timeout time.Duration) error {
 	return context.DeadlineExceeded
 }
 
-// withRunningTimeout returns a context that runFor cancels, with its result as the cause.
+// withRunningTimeout is like context.WithTimeout, but does not count the time in which this process got no CPU. The
+// context's cause is the result of runFor: errStarved or context.DeadlineExceeded.
 func withRunningTimeout(parent context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(parent)
 	go func() { cancel(runFor(ctx, timeout)) }()

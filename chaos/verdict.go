@@ -22,9 +22,8 @@ func (r *run) judge(s *Summary, load Load, records []Record) {
 	} else {
 		s.Violations = slices.Concat(s.Violations, r.failedCommands(s, records), r.missingFaults(s))
 	}
-	// Decide whether too few successful requests are excused, instead of being a violation. They are if the run lacked
-	// CPU time. They also are if the user's commands, or a stall of this machine, disturbed a cluster that then
-	// recovered.
+	// Too few successful requests are normally a violation. They are excused if the run lacked CPU time. They are also
+	// excused if the user's commands, or a stall of this machine, disturbed a cluster that then recovered.
 	stalledWhileTolerating := len(r.Tolerate) > 0 && s.StalledMS > 0
 	disturbed := len(r.Commands) > 0 || stalledWhileTolerating
 	recoveredFromDisturbance := disturbed && !r.unrecovered
@@ -89,7 +88,9 @@ func (r *run) missingFaults(s *Summary) []Violation {
 		done += n
 	}
 	injecting := r.Duration
-	if r.existing != nil { // the user's cluster may take any time to recover, and no command runs meanwhile
+	// Count only the time in which faults could be injected. An existing cluster may take any time to recover from a
+	// fault, and no fault command runs meanwhile.
+	if r.existing != nil {
 		for _, fault := range s.Recoveries {
 			injecting -= min(injecting, time.Duration(fault.RecoveryMS)*time.Millisecond)
 		}

@@ -30,7 +30,7 @@ func (w *worker) withClient(ctx context.Context, transport *http.Client, use fun
 			APIKey:    w.load.APIKey, TLS: w.load.TLS, HTTP: transport, RetryFor: w.load.Timeout,
 		})
 		if err != nil {
-			return // Check then reports that the workload did nothing
+			return // no client could be created; Check later reports that the workload did nothing
 		}
 		current, moved := context.WithCancel(ctx)
 		go func() {
