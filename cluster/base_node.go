@@ -70,8 +70,8 @@ const surveyTimeout = 2 * time.Second
 
 // survey queries the other members in the list now, and returns the statuses of those that respond, by node ID.
 func (n *baseLayer) survey(members member.List) map[string]peer.Status {
-	// Return at once if there is nobody else to query. A list of one member is not such a case if this node is a
-	// nonvoter and the list has only the voter.
+	// Return at once if there is nobody else to query. The length of the list does not show that, because this node may
+	// not be in the list, as when a nonvoter queries the voters.
 	if len(members.Without(n.cfg.NodeID)) == 0 {
 		return nil
 	}

@@ -18,7 +18,8 @@ const (
 	// maxSmallCall is the largest size, in bytes, of a small call. Small calls may fill the queue to twice maxQueued,
 	// so that large batches cannot keep them out.
 	maxSmallCall = 32 << 10
-	// urgentReserve is how many bytes beyond twice maxQueued renewals and releases may queue.
+	// urgentReserve is extra room in the queue for renewals and releases, in bytes. They are still accepted when other
+	// calls have filled the queue to its limit of twice maxQueued.
 	urgentReserve = 8 << 20
 )
 

@@ -43,12 +43,13 @@ func (p *proposer) confirm(index uint64, askTrust bool) (confirmed, trusted bool
 }
 
 // silentVoterWait is how long a new leader waits for voters that seem to be down, once a quorum has confirmed its
-// state. Their responses could show that no storage was restored, which saves an advance of the floor. A voter that
-// responds to polls gets up to the Raft timeout instead, because it may be far away.
+// state. Their responses could show that no node was restored from an earlier copy, so that the leader need not advance
+// the token floor. A voter that responds to polls gets up to the Raft timeout instead, because it may be far away.
 const silentVoterWait = DefaultRaftTimeout
 
-// poll queries the voters for up to pollTimeout, to find a quorum that has this node's digest at index or later. Its
-// parameters and results are those of confirm, which repeats it.
+// poll queries the voters for up to pollTimeout, to find a quorum that has this node's digest at index or later.
+// confirmed reports whether it found one. If askTrust is set, trusted reports whether the nodes of such a quorum are
+// also sure to have everything that they ever stored.
 func (p *proposer) poll(voters member.List, index uint64, askTrust bool) (confirmed, trusted bool) {
 	n := p.node
 	ctx, cancel := context.WithTimeout(p.ctx, n.pollTimeout())
@@ -65,8 +66,9 @@ func (p *proposer) poll(voters member.List, index uint64, askTrust bool) (confir
 	}
 	var giveUp, checkSilence <-chan time.Time
 	for agreed < needed || askTrust && trustedVoters < needed && trustedVoters+len(pending) >= needed {
-		// A quorum agrees with this node's state, so limit the wait for the other voters. They can only add up to a
-		// quorum that is sure of its logs, which would save advancing the floor and the pause in grants that follows.
+		// A quorum agrees with this node's state, but too few of its nodes are sure to have everything that they ever
+		// stored. Wait only a limited time for the other voters. Their responses could complete a quorum of nodes that
+		// are sure, which would merely save advancing the floor and the pause in grants that follows.
 		if agreed >= needed && giveUp == nil {
 			giveUp, checkSilence = time.After(n.cfg.RaftTimeout), time.Tick(silentVoterWait)
 		}
@@ -96,8 +98,9 @@ type agreement struct {
 }
 
 // collectAgreement queries members until ctx is done. The returned channel gets one value for each member whose state
-// matches this node's at index or later, as their digests show. Unless needStatus is set, a match that the regular
-// comparison of digests has found counts too, which saves a connection but leaves agreement.trusted false.
+// matches this node's at index or later, as their digests show. Unless needStatus is set, a member is not queried if
+// the periodic comparison of digests (n.divergence) has already found a match. That saves a connection, but leaves
+// agreement.trusted false.
 func (n *leadLayer) collectAgreement(ctx context.Context, members member.List, index uint64, needStatus bool) <-chan agreement {
 	agreed := make(chan agreement, len(members))
 	for _, m := range members {

@@ -111,7 +111,7 @@ func (p *proposer) setFloor() {
 		switch result, got := p.command(command); {
 		case got == outcomeRefused: // retry: the queue may be full of calls that wait for the floor
 			continue
-		case got != outcomeDone: // the proposer has stopped
+		case got != outcomeDone: // the proposer has stopped, so give up; the next proposer tries again
 		case result.Err != nil:
 			n.fail(fmt.Errorf("--token-floor: %w", result.Err))
 		default:

@@ -36,7 +36,9 @@ type keepalives struct {
 
 	mu    sync.Mutex
 	round int
-	seen  map[lease.RequestID]int // by waiter: the round of its last keepalive, or in which it was first seen
+	// seen has, for each waiter, the value of round when a keepalive last listed the waiter, or else when the leader
+	// first saw it.
+	seen map[lease.RequestID]int
 }
 
 func (c *keepalives) record(data []byte) {

@@ -64,7 +64,8 @@ func (p *proposer) verifyLeadership() {
 	for p.pause(verifyInterval) {
 		if n.freshness.age() >= verifyInterval {
 			// Call VerifyLeader only to make Raft send heartbeats at once. Its result does not prove that this node
-			// still leads, because it counts nonvoters and responses to earlier requests. LedAt, below, does.
+			// still leads, because it counts nonvoters and responses to earlier requests. The proof comes from
+			// Transport.LedAt instead.
 			_ = n.await(p.ctx, n.raft.Load().VerifyLeader())
 			n.freshness.mark(leaderMark{at: n.transport.LedAt(p.term), term: p.term})
 		}
@@ -100,8 +101,8 @@ func (p *proposer) stepDown() {
 	if !p.pause(longer) || p.stalls.Load() <= 0 {
 		return
 	}
-	// Do not step down for a stalled disk, which has already suspended this node's heartbeats, and may recover. A sole
-	// voter has no successor.
+	// Keep leading in two cases. If the disk has stalled, this node has already stopped its heartbeats, which lets the
+	// others elect a leader, and the disk may recover. If this node is the only voter, it has no successor.
 	if n.store.Stalled() || len(n.members().Voters()) == 1 {
 		return
 	}

@@ -129,9 +129,9 @@ func (ms *membership) execute(data []byte) error {
 		return ctx.Err()
 	}
 	defer n.changing.Unlock()
-	// If this cluster has stopped serving because of a split brain, refuse to change the members. The conflict shows
-	// only in a node that both clusters list, so removing that node would let both clusters serve. The error makes the
-	// client try its next endpoint.
+	// If this cluster has stopped serving because of a split brain, refuse to change the members. The clusters detect
+	// each other only through a node that both list as a member, so removing that node would let both serve. The error
+	// makes the client try its next endpoint.
 	if other := n.splitBrain.refusal(); other != nil && m.Lead == nil {
 		return other
 	}
@@ -171,7 +171,8 @@ func (ms *membership) add(ctx context.Context, j Joiner) error {
 		}
 		done = "changed a node's address"
 	}
-	// AddNonvoter is also used below to change an address, because it leaves an existing voter a voter.
+	// This function calls Raft's AddNonvoter both to add a node and to change a member's address. That is safe for a
+	// voter, because AddNonvoter does not demote an existing voter.
 	r := n.raft.Load()
 	if at := slices.Index(members.Addrs(), j.ClusterAddr); at >= 0 {
 		// Another member is still configured at the address that j needs, so that member must have moved too. Raft
@@ -281,7 +282,9 @@ func (ms *membership) promote(rounds map[raft.ServerID]int) {
 	for _, m := range members {
 		id := m.ServerID()
 		status, ok := n.peers.Recent(m)
-		if m.Voter || !ok || !status.Healthy { // a healthy node has caught up with the log
+		// Only a nonvoter that responds as healthy can be promoted. Being healthy includes having caught up with the
+		// log.
+		if m.Voter || !ok || !status.Healthy {
 			delete(rounds, id)
 			continue
 		}
@@ -289,7 +292,8 @@ func (ms *membership) promote(rounds map[raft.ServerID]int) {
 		if rounds[id] < promoteRounds {
 			continue
 		}
-		if n.unfit(n.ctx, m) != "" { // it may have died since its last response
+		// Query the node once more before promoting it, because it may have died since its last response.
+		if n.unfit(n.ctx, m) != "" {
 			delete(rounds, id)
 			continue
 		}
@@ -305,7 +309,7 @@ func (ms *membership) promote(rounds map[raft.ServerID]int) {
 			n.logger.Info("promoted a node to voter", "node", m.ID)
 		}
 		n.leader.wake.Notify()
-		return // members and index are now outdated
+		return // promote only one node per call, because the change has made members and index outdated
 	}
 }
 
@@ -322,8 +326,8 @@ func (ms *membership) followMoves() {
 			continue
 		}
 		if err := ms.add(n.ctx, Joiner{ID: m.ID, Instance: m.Instance, ClusterAddr: addr}); err != nil {
-			// The change failed. Forget the announced address only if the member still responds at its configured one.
-			// Otherwise keep it for a retry, because the member may not announce it again.
+			// The member's address could not be changed. Forget the announced address only if the member still responds
+			// at its configured one. Otherwise keep it for a retry, because the member may not announce it again.
 			if ms.isAtConfiguredAddr(m) {
 				n.network.Addresses.Forget(id, addr)
 			}
@@ -331,7 +335,7 @@ func (ms *membership) followMoves() {
 				"node", m.ID, "was", m.ClusterAddr, "is", addr, "error", err)
 			continue
 		}
-		return // members is now outdated
+		return // change only one address per call, because the list of members is now outdated
 	}
 }
 

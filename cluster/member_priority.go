@@ -69,7 +69,8 @@ func (p *preference) unit() time.Duration {
 
 func (p *preference) noteChosen() { p.chosenAt.Store(time.Now()) }
 
-// run keeps the voters' records up to date and, while this node leads, hands leadership over when that is due.
+// run tracks whether each voter is fit to lead. While this node leads, run also transfers leadership to a voter with a
+// higher priority, once that voter has been fit for long enough.
 func (p *preference) run() {
 	n := p.node
 	ticker := time.NewTicker(p.unit() / 10)
@@ -113,8 +114,8 @@ func (p *preference) lead(l *leaderView) {
 	}
 }
 
-// noteLeader records that id leads. If the previous leader led only briefly, the time for which it must be fit before
-// priorities make it the leader again doubles.
+// noteLeader records that id leads. If the previous leader led only briefly, its waiting period doubles. That is the
+// time for which it must be fit to lead before its priority makes it the leader again.
 func (p *preference) noteLeader(id raft.ServerID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -199,8 +200,8 @@ func (p *preference) effectivePriority(m member.Member) int {
 }
 
 // decide returns the voter to which this node should transfer leadership now, if due is true. withheld says why other
-// voters with a higher priority than this node's must wait. If this node has a priority and a slow disk, every voter
-// counts as having a higher priority.
+// voters with a higher priority than this node's must wait. If this node has a priority above zero but its disk is
+// slow, every voter counts as having a higher priority.
 func (p *preference) decide() (to member.Member, due bool, withheld map[string]peer.Withheld) {
 	own := p.node.cfg.LeaderPriority
 	if own > 0 && p.node.disk.warning() != "" {
@@ -258,7 +259,7 @@ func (p *preference) handOver(l *leaderView, to member.Member) {
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, responseTimeout)
 	defer cancel()
-	// Record the target as the leader already. If the transfer fails, whichever node leads next then ends a brief
+	// Record the target as the leader before the transfer. If the transfer fails, it then counts as a very brief
 	// leadership of the target, which doubles the wait before the next attempt.
 	p.noteLeader(to.ServerID())
 	if slow := n.disk.warning(); slow != "" {

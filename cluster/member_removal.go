@@ -39,7 +39,8 @@ func (ms *membership) remove(ctx context.Context, id string, stillWanted func() 
 		return refuse(fmt.Sprintf("node %s is running in another cluster, %s", id, status.ClusterID),
 			"stop all nodes of that cluster first; if it shares no resource names with this one, stop only "+id)
 	}
-	// The quorum is checked last, because the query above can take seconds.
+	// Check the remaining quorum only now, so that the result is fresh. The status query of the node to remove can take
+	// seconds.
 	if err := ms.confirmQuorum(ctx, members, gone); err != nil {
 		return err
 	}
@@ -88,9 +89,9 @@ func (ms *membership) confirmQuorum(ctx context.Context, members member.List, go
 func (ms *membership) pollQuorum(ctx context.Context, members member.List, gone member.Member) error {
 	n, asked := ms.node, time.Now()
 	n.peers.Poll(ctx)
-	// What the remaining quorum must show depends on the voter to remove. If that voter responds, the others must be
-	// healthy, because a node can respond without acknowledging entries. If it is down, they need only respond:
-	// removing it loses nothing, and must be possible while the others are, for example, short of disk space.
+	// The check of the remaining voters depends on whether the voter to remove is up. If it responds, a quorum of the
+	// others must be healthy, because a node can respond without acknowledging entries. If it is down, they need only
+	// respond: removing it loses nothing, and must be possible while the others are, for example, short of disk space.
 	_, live := n.peers.Since(gone, asked)
 	live = live || gone.ServerID() == n.serverID
 	others := members.Voters().Without(gone.ID)
@@ -152,7 +153,8 @@ func (ms *membership) removeDead(ctx context.Context, silent silence) {
 	n.logger.Warn("removing a dead node", "node", dead.ID, "after", n.cfg.RemoveDeadAfter)
 	stillSilent := func() error {
 		if !dead.Voter {
-			// Poll once more. For a voter, the check of the remaining quorum has just done that.
+			// Poll again, to see whether the nonvoter has returned. A voter needs no such poll, because the check of
+			// the remaining quorum has just made one.
 			n.peers.Poll(ctx)
 		}
 		if responds(dead) {
@@ -162,6 +164,7 @@ func (ms *membership) removeDead(ctx context.Context, silent silence) {
 	}
 	if err := ms.remove(ctx, dead.ID, stillSilent); err != nil {
 		n.logger.Warn("cannot remove a dead node", "node", dead.ID, "error", err)
-		delete(silent, dead.ServerID()) // retry after another RemoveDeadAfter
+		// Restart the node's period of silence, so that the next attempt waits for another RemoveDeadAfter.
+		delete(silent, dead.ServerID())
 	}
 }

@@ -51,7 +51,7 @@ func (n *memberLayer) moveLeader(ctx context.Context, target string, by initiato
 			err = n.handOver(ctx, l, to, by)
 		}
 		if errors.Is(err, raft.ErrNotLeader) || !n.leader.current().same(l) {
-			break // the transfer may have succeeded despite the error
+			break // leadership has changed, so the transfer may have succeeded even if err is set
 		}
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -67,7 +67,7 @@ func (n *memberLayer) moveLeader(ctx context.Context, target string, by initiato
 	arrived := func(now *leaderView) bool { return !now.self && (target == "" || now.node == target) }
 	now, err := n.awaitView(ctx, func(now *leaderView) bool { return arrived(now) || now.term > l.term })
 	if err == nil && !arrived(now) {
-		return raft.ErrNotLeader // another node won
+		return raft.ErrNotLeader // a node other than the target won; the requester retries with that leader
 	}
 	return err
 }
@@ -80,7 +80,8 @@ func (n *memberLayer) transferTarget(ctx context.Context, name string) (member.M
 			ctx, cancel := context.WithTimeout(ctx, n.cfg.RaftTimeout)
 			status, err := n.network.StatusOf(ctx, m.ServerID(), m.ClusterAddr)
 			cancel()
-			if err == nil && status.AppliedIndex > 0 { // a quarantined or starting node reports no applied index
+			// Skip a voter without an applied index, because it is still starting, or is quarantined for divergence.
+			if err == nil && status.AppliedIndex > 0 {
 				return m, nil
 			}
 		}

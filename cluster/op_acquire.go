@@ -61,8 +61,9 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 			result, err = n.verifyGrant(ctx, result)
 		}
 		if uncertain && result.Err != nil && result.Err.Reason == lease.ReasonWaitAgain {
-			// The client must wait again, and a duplicate attempt of this request may hold the queue position. Move the
-			// error to err, so that the code below keeps that position for the client's retry.
+			// The client is to retry and keep waiting. This node may have sent the request twice, and the second
+			// attempt may hold the queue position. So treat the result as an error of this node (err), not as the end
+			// of the wait. The cleanup for err keeps the position for the client's retry.
 			err = result.Err
 		} else if uncertain && err == nil {
 			result, err = n.abandonDuplicate(ctx, how, command.Request, result)
@@ -83,8 +84,8 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 		errors.As(err, &e) && (e.Reason == lease.ReasonWaitAgain || e.Applied == lease.AppliedUnknown) {
 		if keyed && !w.queued.Load() {
 			// This request has an idempotency key and is not known to be queued, so do not abandon it. It may be a
-			// delayed attempt that replayed a grant which another attempt has delivered, and abandoning it would end a
-			// lease in use. If it did queue, the leader removes it once this node's keepalives no longer list it.
+			// delayed duplicate of an attempt whose lease the client already uses, and abandoning it would end that
+			// lease. If it did queue, the leader removes it once this node's keepalives no longer list it.
 			n.waits.remove(command.Request)
 		} else {
 			n.abandonLater(command.Request, keyed)
@@ -184,7 +185,8 @@ func (n *Node) waitAgain(id lease.RequestID, begun time.Time) *lease.Error {
 	}
 	e.Detail = "the request is still queued"
 	e.Procedure = "retry with the same idempotency key within 5 s to keep the queue position"
-	e.Waited = max(e.Waited, time.Since(begun)) // the state counts the waiting time only up to its last entry
+	// Report the longer of the two waiting times, because the state machine counts only up to its last entry.
+	e.Waited = max(e.Waited, time.Since(begun))
 	return e
 }
 
@@ -198,7 +200,8 @@ func (n *Node) leaveQueue(ctx context.Context, w *wait) (fsm.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
 	if _, err := n.write(ctx, fsm.Abandon{Request: w.id}); err != nil {
-		// Even if the Abandon was not applied, the acquire was, and it can still be granted.
+		// The Abandon has failed, so the request may still be queued, and may yet be granted. Report an unknown
+		// outcome, even if the Abandon itself is known not to have been applied.
 		return fsm.Result{}, n.failure(context.Background(), errStopping, true)
 	}
 	select {
@@ -231,8 +234,9 @@ func (n *Node) abandonDuplicate(ctx context.Context, how request, id lease.Reque
 		if _, err := n.write(ctx, fsm.Abandon{Request: id}); err != nil {
 			return fsm.Result{}, n.failure(ctx, errNoResponse, true)
 		}
-		// If result has a lease, that lease is over, so report an unknown outcome instead. Either it ended before the
-		// duplicate attempt queued, or this node's state was wrong and the Abandon has just ended it.
+		// A duplicate attempt has just been abandoned. If result has a lease, that lease has ended, so report an
+		// unknown outcome instead of the grant. Either the lease ended before the duplicate attempt queued, or this
+		// node's state was wrong and the Abandon has just ended it.
 		if result.Err == nil {
 			return fsm.Result{}, n.failure(ctx, errUnconfirmedGrant, true)
 		}

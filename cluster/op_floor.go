@@ -11,9 +11,10 @@ import (
 // RaiseFloor makes all new tokens exceed r.AtLeast, and returns when grants have resumed. A floor can never be lowered,
 // so a value far above the automatic floor requires r.Force.
 //
-// A leader never advances the floor by itself to clocks that are over 180 days ahead of the state, which leaves tokens
-// unprotected against a rollback of storage. In that case, unless r.Force is set, RaiseFloor accepts the clocks, and
-// raises the floor at least to the automatic floor.
+// If the automatic floor is over 180 days' worth of tokens ahead of the state, a leader distrusts the clocks and does
+// not advance the floor by itself. Tokens could then repeat after a rollback of storage. In that case, unless r.Force
+// is set, RaiseFloor takes the operator's request as confirmation of the clocks, and raises the floor at least to the
+// automatic floor.
 func (n *Node) RaiseFloor(ctx context.Context, r lease.FloorRequest) (lease.Floor, error) {
 	if err := r.Check(); err != nil {
 		return lease.Floor{}, err

@@ -62,7 +62,7 @@ func (n *Node) DeleteSequence(ctx context.Context, r lease.DeleteSequenceRequest
 // CreateSession creates a session.
 func (n *Node) CreateSession(ctx context.Context, r lease.CreateSessionRequest) (lease.Session, error) {
 	command := fsm.CreateSession{Holder: r.Holder, TTL: r.TTL.Milliseconds(), Key: r.Key, Caller: r.Caller}
-	rand.Read(command.ID[:]) // shared by all attempts
+	rand.Read(command.ID[:]) // generated once, so that a resent command finds the session instead of creating another
 	result, err := n.writeValid(ctx, r.Check(), command)
 	return result.Session, err
 }

@@ -20,7 +20,8 @@ type routeLayer struct {
 //   - Done: that is the result.
 //   - Refused before the log: that is the result, unless an earlier attempt may have been applied.
 //   - Not applied: retry, until no leader has accepted the request for LeaderWait.
-//   - Unknown: retry likewise if the request is retryable. From then on, any failure has an unknown outcome.
+//   - Unknown: retry within the same limit if the request is retryable. From then on, any failure has an unknown
+//     outcome.
 //
 // A retry is immediate if the leader has changed, and otherwise follows a backoff.
 func (n *routeLayer) submit(ctx context.Context, r request, c *call) (*call, error) {
@@ -53,7 +54,7 @@ func (n *routeLayer) submit(ctx context.Context, r request, c *call) (*call, err
 		n.dispatch(l, c)
 		got, err := w.awaitOutcome(l, c, r.retryable)
 		switch {
-		case err != nil: // the wait for an outcome was cut short; handled below
+		case err != nil: // there is no outcome, because the wait for it was cut short
 		case got == outcomeDone, got == outcomeRefused && !unknown:
 			c.uncertain = unknown
 			return c, nil

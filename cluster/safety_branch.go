@@ -13,9 +13,9 @@ import (
 // giving up loses nothing, because a majority still has every acknowledged entry.
 const maxBetterLogWait = 30 * time.Second
 
-// untrustedCampaign delays an election whose voters may have been restored from earlier copies, so that they do not
-// outvote a better candidate. A node is better if it has more of the log, or has the same log and knows that its last
-// requests were never committed.
+// untrustedCampaign delays an election whose voters may have been restored from earlier copies, so that a better
+// candidate can win instead. A candidate is better if it has more of the log. With an equal log, a former leader is
+// better if it knows that the last requests in the log were never committed, because it will discard them.
 type untrustedCampaign struct {
 	node  *viewLayer
 	last  member.Entry // the end of this node's log when it began to wait
@@ -56,8 +56,9 @@ func (c *untrustedCampaign) allowed(last member.Entry) bool {
 // former leader must have reported where its uncommitted entries begin, and both of these must hold:
 //
 //   - The candidate has every entry that the leader has committed or can still commit, so no client's result is lost.
-//   - The candidate has no uncommitted entry, or a majority of the voters has its uncommitted entries too. A later
-//     leader that a restore has erased then had them as well, and cannot have issued their tokens for other requests.
+//   - The candidate has no uncommitted entry, or a majority of the voters has its uncommitted entries too. A restore
+//     may have erased a later leader, but a majority elected that leader, so it had those entries as well. It thus
+//     cannot have issued their tokens for other requests.
 func termMayEndAt(last member.Entry, others map[string]peer.Status, voters int) bool {
 	copies, uncommitted := 1, uint64(0)
 	for _, s := range others {

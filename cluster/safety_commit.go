@@ -6,8 +6,8 @@ import "time"
 // fsync.
 const syncInterval = time.Second
 
-// syncCommitted stores the commit index durably every syncInterval, while the node runs. Writes of the log record it
-// too, but without an fsync, and only as it was before that write.
+// syncCommitted stores the commit index durably every syncInterval, while the node runs. Each write of the log also
+// records the commit index, but without an fsync, and only with its value from before the write.
 func (n *safetyLayer) syncCommitted() {
 	var synced uint64
 	for running := true; running; {

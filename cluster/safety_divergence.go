@@ -63,7 +63,8 @@ type comparison struct {
 	differs uint64   // the index at which the voter began to differ, or 0 if it agrees
 }
 
-// probedDigest is a digest from a probe, or from the response to one.
+// probedDigest is a node's digest, and the time at which it was received. Followers and the leader exchange digests in
+// probes, the periodic messages that ask how current the leader's state is.
 type probedDigest struct {
 	digestAt
 	received time.Time
@@ -72,7 +73,7 @@ type probedDigest struct {
 // run compares digests until the node stops or is quarantined.
 func (d *divergence) run() {
 	n := d.node
-	var awaited probedDigest // this node's own digest, kept until a majority agrees with it
+	var awaited probedDigest // an earlier digest of this node, with which a majority has yet to agree
 	for n.sleep(compareInterval) {
 		voters := n.members().Voters()
 		if asked := time.Now(); d.judge(voters, asked.Add(-peer.RecentContact)) != "" {
@@ -190,8 +191,8 @@ func (d *divergence) reported(m member.Member) (latest digestAt) {
 	return latest
 }
 
-// compare compares each voter's latest digest with this node's, and stores the results in witnesses. The result for a
-// voter that reports no digest is cleared, so that an outdated result never counts toward a majority.
+// compare compares each voter's latest digest with this node's, and stores the results in d.comparisons. The result for
+// a voter that reports no digest is cleared, so that an outdated result never counts toward a majority.
 func (d *divergence) compare(voters member.List) {
 	comparisons := make(map[raft.ServerID]comparison, len(voters))
 	for _, m := range voters.Without(d.node.cfg.NodeID) {
@@ -205,8 +206,9 @@ func (d *divergence) compare(voters member.List) {
 			comparisons[m.ServerID()] = comparison{run: w.run}
 			continue
 		}
-		// Take the voter's latest digest only if no earlier one still waits for this node to reach its index.
-		// Otherwise, a node that always lags behind the voter would never compare any.
+		// A voter's digest can be compared only once this node has reached its index. Until then, keep it instead of
+		// taking the voter's latest digest. Otherwise, a node that always lags behind the voter would never compare
+		// any.
 		if w.pending.index == 0 {
 			w.pending = reported
 		}
@@ -228,8 +230,8 @@ func (d *divergence) compare(voters member.List) {
 // The process keeps running, so that its status and metrics can say why.
 func (d *divergence) quarantine(reason string) {
 	n := d.node
-	// Add the last token to the reason. It cannot rise after this, because a leader has stopped granting as soon as
-	// another voter's digest differed.
+	// Add this node's last token to the reason, because a recovery must continue above it. The node issues no higher
+	// token afterwards: if it leads, it stopped granting as soon as another voter's digest differed.
 	reason = d.withLastToken(reason)
 	d.refuseRequests(reason)
 	n.cancel()

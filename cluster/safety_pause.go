@@ -74,7 +74,7 @@ func (n *baseLayer) effectOnPause(voters member.List, newcomer member.Member) st
 	case before == nil && after != nil:
 		return "it is paused and grants would stop"
 	// Grants are stopped now, but the unpaused voters would be a majority with the newcomer. Voters that do not respond
-	// count as unpaused, because they can return that way.
+	// count as unpaused, because they may come back without a pause.
 	case before != nil && len(all)-len(after) >= quorum.Of(len(all)):
 		return "its vote could end the pause of " + strings.Join(before, ", ")
 	}

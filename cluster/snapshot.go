@@ -16,11 +16,13 @@ import (
 )
 
 const (
-	// A snapshot is taken after snapshotBytes of log, counting entryWeight extra for each entry.
+	// A snapshot is taken once the log has grown by snapshotBytes since the last one. Each entry counts as its size
+	// plus entryWeight.
 	snapshotBytes = 64 << 20
 	entryWeight   = 4 << 10
 	// shortSegmentWeight is how many bytes a mostly empty log segment counts toward the next snapshot. Such a segment
-	// still takes its full size on disk, so three of them and the current segment take snapshotBytes.
+	// still takes its full size on disk. So three of them trigger a snapshot: together with the current segment, they
+	// take snapshotBytes of disk space.
 	shortSegmentWeight = snapshotBytes / 3
 	// operationWeight sets a second trigger for snapshots, because the time to replay the log depends on the number of
 	// operations. Each operation counts as this many bytes. A snapshot is due when their total reaches both
@@ -28,8 +30,8 @@ const (
 	operationWeight = 256
 	// trailingBytes of log stay behind a snapshot, for followers that lag a little.
 	trailingBytes = snapshotBytes / 8
-	// catchUpBytes of log stay instead of trailingBytes, if the disk has room, while a follower catches up from a
-	// snapshot.
+	// catchUpBytes is how much log is kept behind a snapshot while a follower catches up from an earlier snapshot, if
+	// the disk has room. At other times, trailingBytes are kept.
 	catchUpBytes = 16 * snapshotBytes
 )
 
@@ -37,7 +39,7 @@ const (
 // entries and can overlap with the installation of a received snapshot.
 type snapshotter struct {
 	node       *viewLayer
-	pending    atomic.Int64 // weighted bytes since the last snapshot
+	pending    atomic.Int64 // the log's growth since the last snapshot, in bytes; see snapshotBytes
 	operations atomic.Int64 // operations applied since the last snapshot
 	lastSize   atomic.Int64 // bytes in the last snapshot
 	catchingUp atomic.Bool  // a follower may still need the log after a snapshot that it was sent
@@ -108,8 +110,9 @@ func (s *snapshotter) run() {
 	}
 }
 
-// keepTrailing converts the bytes of log to keep to the entry count that Raft needs. size is the weight of the
-// entries since the last snapshot.
+// keepTrailing tells Raft how many log entries to keep behind the next snapshot. It converts bytesToKeep to a number of
+// entries, using the average size of the entries since the last snapshot. size is their total, as counted toward
+// snapshotBytes.
 func (s *snapshotter) keepTrailing(size int64) error {
 	last, err := s.node.store.Snapshots.Newest()
 	if err != nil {
@@ -131,9 +134,9 @@ func (s *snapshotter) bytesToKeep() int64 {
 	if !s.catchingUp.Swap(false) {
 		return trailingBytes
 	}
-	// A follower was catching up from a snapshot, so this snapshot keeps a longer log. If a follower still responds as
-	// unhealthy, the next snapshot does too. Health does not shorten this snapshot's log, because a follower reports
-	// healthy a little before it is current.
+	// A follower was catching up from a snapshot, so keep a longer log behind the snapshot that is being taken. If a
+	// follower still responds as unhealthy, keep a longer log behind the next snapshot too. The longer log is kept this
+	// time even if all followers are healthy, because a follower reports healthy a little before it is current.
 	for _, m := range n.members().Without(n.cfg.NodeID) {
 		if status, responds := n.peers.Recent(m); responds && !status.Healthy && n.leader.current().self {
 			s.catchingUp.Store(true)
@@ -189,8 +192,8 @@ func (s confirmedSnapshot) Persist(sink raft.SnapshotSink) error {
 // confirmed reports whether another voter has computed the same state as the snapshot's. It keeps waiting while this
 // node applies entries, because a node that lags can compare digests only once it has caught up.
 //
-// It gives up at once if this snapshot has made the node refuse a snapshot from the leader. The leader doubles its
-// pause after each refusal, up to 10 s.
+// While a node takes its own snapshot, it refuses snapshots from the leader. confirmed gives up at the first such
+// refusal, because the leader doubles its pause before the next attempt after each one, up to 10 s.
 func (s confirmedSnapshot) confirmed() bool {
 	n := s.node
 	others := n.members().Voters().Without(n.cfg.NodeID)
@@ -211,7 +214,7 @@ func (s confirmedSnapshot) confirmed() bool {
 		case <-time.After(n.pollTimeout()):
 		}
 		if slices.ContainsFunc(others, func(m member.Member) bool { return n.divergence.agreedAt(m) >= s.index }) {
-			return true // the regular comparison of digests has found a match, although the queries above have not
+			return true // the periodic comparison of digests has found a match, although collectAgreement has not
 		}
 		before := applied
 		if applied = n.machine.Info().Index; applied == before {

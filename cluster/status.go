@@ -259,7 +259,8 @@ func (n *Node) addStatus(s *peer.Status) {
 	}
 }
 
-// readyAge is how old a ready node's state may be, unless the Raft timeout is long.
+// readyAge is how old a node's state may be while the node counts as ready. The limit is four Raft timeouts if that is
+// longer.
 const readyAge = 2 * time.Second
 
 // Ready returns nil if the node can serve requests, or else a *lease.Error with the reason. It does no I/O.
@@ -343,8 +344,7 @@ func (n *Node) checkReplication() error {
 	return nil
 }
 
-// addHealth sets in s the result of health, the problems that leave the node ready, and when its first certificate
-// expires.
+// addHealth sets in s whether this node is healthy and why not, its warnings, and when its first certificate expires.
 func (n *Node) addHealth(s *peer.Status) {
 	healthy, reason := n.health()
 	expiring, expiry := n.expiryWarning()

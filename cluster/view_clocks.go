@@ -17,11 +17,13 @@ import (
 
 const (
 	// maxFloorAdvance limits an automatic advance of the floor, so that clocks that agree on the wrong year cannot use
-	// up the tokens. It is measured from the highest token that the state's rate limit allows now (fsm.Info.Ceiling).
-	// That value follows authority time, and so falls behind the clocks while the cluster is down or idle.
+	// up the tokens. It is measured from fsm.Info.Ceiling, the highest token that may have been issued by now. That
+	// value rises by lease.TokensPerSecond with each second of authority time, and so falls behind the clocks while the
+	// cluster is down or idle.
 	maxFloorAdvance = 180 * tokensPerDay
-	// maxFloorLag is how far the highest token that the rate limit allows (fsm.Info.Ceiling) may fall behind the
-	// automatic floor, as it does in an idle cluster. Beyond that, the leader advances the floor.
+	// maxFloorLag is how far fsm.Info.Ceiling, the highest token that may have been issued by now, may fall behind the
+	// automatic floor before the leader advances the floor. Ceiling rises only with authority time, so it falls behind
+	// in an idle cluster.
 	maxFloorLag  = 30 * tokensPerDay
 	tokensPerDay = lease.Token(24*60*60) * lease.TokensPerSecond
 
@@ -31,9 +33,10 @@ const (
 
 // clocks summarizes the wall clocks of some members.
 type clocks struct {
-	// now is the time from which the automatic floor is computed. It is the latest clock reading within
-	// peer.MaxClockSkew of a time that a majority has reached, so a minority of wrong clocks cannot move it much. The
-	// latest is chosen because that clock may have set a floor that a rollback of storage has erased.
+	// now is the time from which the automatic floor is computed. It is the latest of the members' clock readings,
+	// ignoring any that is more than peer.MaxClockSkew ahead of the time that a majority has reached. So a minority of
+	// wrong clocks cannot move it much. The latest reading is chosen because that clock may have set a floor that a
+	// rollback of storage has erased.
 	now      time.Time
 	majority bool  // a majority of the members has responded
 	err      error // set if this node's clock is unset, or another node's differs from it
@@ -80,11 +83,13 @@ func (c clocks) protect(info fsm.Info) (advance bool, doubt string) {
 	return advance, doubt
 }
 
-// followsClock reports whether the tokens are in the range of the automatic floor. Smaller tokens are never advanced,
-// because users may store them in columns that are too narrow for it.
+// followsClock reports whether the cluster's tokens are in the range of the automatic floor. A leader never advances
+// the floor of a cluster with small tokens by itself, because users may store them in columns that are too narrow for
+// 15 digits.
 func followsClock(info fsm.Info) bool { return info.Floor >= peer.EarliestFloor }
 
-// unprotected returns why a rollback of storage could repeat tokens, or may have done so, or "". It does no I/O.
+// unprotected returns why tokens could repeat if the nodes' storage were rolled back, or may already have repeated
+// after such a rollback. It returns "" if tokens are safe. It does no I/O.
 func (n *viewLayer) unprotected() string {
 	info, voters := n.machine.Info(), n.members().Voters()
 	switch {

@@ -18,7 +18,7 @@ var errNeverCurrent = unavailable("this node has not heard from a leader since i
 // age returns an upper bound on the age of the state: it has everything acknowledged before that long ago.
 func (n *viewLayer) age() time.Duration {
 	if n.up.established() && n.raft.Load().State() == raft.Leader && len(n.members()) == 1 {
-		return 0 // no other node can lead
+		return 0 // this node leads and is the only member, so its state is always current
 	}
 	return n.freshness.age()
 }

@@ -46,9 +46,10 @@ func agree(ctx context.Context, cfg Config, own member.Identity) (member.List, e
 		if formed != nil && found != "" && found != formed.ClusterID() {
 			formed = nil
 		}
-		// An error from the address in --join normally delays forming a cluster, because one may be running there.
-		// Ignore the error once a quorum has formed the new cluster: waiting would protect nothing, and the new cluster
-		// may itself cause the error.
+		// Return the members if another listed node has already formed the cluster with this node. If the query of the
+		// address in --join has failed (doubt), a different cluster may be running there, so wait until a quorum has
+		// formed the new cluster. From then on, waiting would protect nothing, and the new cluster may itself cause the
+		// error.
 		if formed != nil && (doubt == nil || hasQuorum(formed, responses)) {
 			return formed, nil
 		}

@@ -118,9 +118,10 @@ func formOrJoin(ctx context.Context, cfg Config, own member.Identity) (members m
 	if listed {
 		cfg.Logger.Info("not forming a new cluster", "reason", own.Refused,
 			"hint", "if that cluster is permanently gone, empty "+cfg.Store.Dir())
-		// The cluster that seemed to exist may be the new one that the other nodes have just formed with this node,
-		// which can happen after one missed poll. Check for that before each request to join. That cluster may need
-		// this node's vote to elect a leader, and could accept no request until then.
+		// This node asks to join because it has found an existing cluster. After one missed poll, that can be the very
+		// cluster that the other listed nodes have just formed with this node. So check before each request to join
+		// whether this node is already one of its first members. The cluster may need this node's vote to elect a
+		// leader, and could accept no request to join until then.
 		join := cfg.Join
 		cfg.Join = func(ctx context.Context) (string, error) {
 			first := decided(cfg, own, poll(ctx, cfg, own))

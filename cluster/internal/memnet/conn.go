@@ -81,7 +81,7 @@ func (c *conn) block(b *blocked) {
 	b.waiting = false
 }
 
-// wake schedules the calls that are blocked.
+// wake sets the timers of a blocked Read and a blocked Write to the time at which each may be able to continue.
 func (c *conn) wake() {
 	for _, b := range []*blocked{&c.reader, &c.writer} {
 		switch {

@@ -12,7 +12,7 @@ import (
 // contact is the outcome of the latest queries of a member.
 type contact struct {
 	outcome
-	since time.Time // all queries since then have had this outcome
+	since time.Time // the start of the unbroken series of queries with this outcome
 	asked time.Time // when the latest query began
 }
 
@@ -42,8 +42,9 @@ func (p *Monitor) noteOutcome(m member.Member, asked time.Time, o outcome) {
 
 // Survey queries members now, and returns the statuses of those that respond, by node ID. members includes this node.
 //
-// It waits for at most timeout. Once a majority has responded, it counts a silent member's timeout from when that
-// member's silence began in earlier queries. So a member that is down delays only one survey, not every survey.
+// It waits for at most timeout. If a member did not respond to earlier queries either, and a majority has responded
+// now, the time for which that member has already been silent counts toward the timeout. So a member that is down
+// delays only one survey, not every survey.
 func (p *Monitor) Survey(ctx context.Context, members member.List, timeout time.Duration) map[string]Status {
 	asked := time.Now()
 	var queries sync.WaitGroup

@@ -28,7 +28,7 @@ import (
 // process is another node from one start to its exit, as identified by its run ID.
 type process struct {
 	run    string
-	seenIn uint64 // this node's term after its first handshake with the process
+	seenIn uint64 // this node's term just after its first handshake with the process
 	// seenAt is the time of that first handshake. It is compared only with other readings of the monotonic clock, which
 	// may stop while the machine is suspended.
 	seenAt   time.Time

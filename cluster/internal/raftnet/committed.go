@@ -76,8 +76,9 @@ func (t *Transport) refusesLeader(term uint64, contradicts func() bool) bool {
 		t.branch.refusedTerm.Store(term)
 	}
 	// While this node knows no leader, also refuse a sender whose term is below that of this node's committed entries.
-	// The sender may lead a majority that was restored from earlier copies, and Raft's own response, with the higher
-	// term, would depose it. A sender that is merely outdated loses its quorum even without that response.
+	// The sender may lead a majority that was restored from earlier copies. If Raft handled the request, it would
+	// respond with this node's higher term, which would depose that leader. Refusing is harmless if the sender is
+	// merely an outdated leader, because it loses its quorum and steps down anyway.
 	leader, _ := t.Leader()
 	return t.Refuses(term) || leader == "" && term < min(r.CurrentTerm(), t.store.History().Last().Term)
 }

@@ -21,9 +21,11 @@ import (
 
 // evidence is this node's own finding that the process that led in a term has exited or stopped leading.
 type evidence struct {
-	term    uint64
-	found   time.Time
-	expires time.Time // when the finding stops counting, which is before any follower's election timer can fire
+	term  uint64
+	found time.Time
+	// expires is when the finding that the leader is gone stops being valid. That is before any follower's election
+	// timer can fire.
+	expires time.Time
 }
 
 // Suspect runs an early election if the leader's process is gone. The caller has lost an established connection to the
@@ -63,8 +65,8 @@ func (t *Transport) isGone(ctx context.Context, leader raft.ServerID, addr strin
 	}
 }
 
-// hasHungUp waits until the connections that the leader opened are closed, and returns false if ctx is done first. They
-// stay open if only a proxy in front of the leader has stopped.
+// hasHungUp waits until the connections that the leader opened are closed, and returns false if ctx is done first. This
+// tells a leader that has exited from one that still runs behind a failed proxy, whose own connections stay open.
 func (t *Transport) hasHungUp(ctx context.Context, leader raft.ServerID) bool {
 	for t.network.IsDialedBy(leader) {
 		if !task.Sleep(ctx, time.Millisecond) {
@@ -124,9 +126,9 @@ func (t *Transport) collectPreVotes(ctx context.Context, leader raft.ServerID, t
 }
 
 // retryPreVote asks a voter for its pre-vote until the voter grants it, because the voter may not yet have found out
-// that the leader is gone. It returns false if the voter is unreachable, or vacant no longer holds. It also returns
-// false if either node may have been restored from an earlier copy, which requires a slower election; see
-// countsWithoutSkip.
+// that the leader is gone. It returns false if the voter is unreachable, or once vacant reports that the leader may not
+// be gone after all. It also returns false if either node may have been restored from an earlier copy, which requires a
+// slower election; see countsWithoutSkip.
 func (t *Transport) retryPreVote(ctx context.Context, voter member.Member, term uint64, vacant func() bool) bool {
 	for pause := time.Millisecond; vacant(); pause = min(2*pause, t.timeout/20) {
 		last := t.store.LastEntry()
@@ -154,7 +156,7 @@ func (t *Transport) preVoteEarly(r *raft.Raft, req *raft.RequestPreVoteRequest) 
 		return true
 	}
 	if r.CurrentTerm() != e.term {
-		return false // the next term's election has already begun
+		return false // refuse: this node has already moved past the term of the leader that is gone
 	}
 	if raft.ServerID(req.ID) > t.id && req.LastLogIndex > 0 {
 		req.LastLogIndex--

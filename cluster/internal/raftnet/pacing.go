@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	// The limit of bytes in flight adapts to the follower's link, between these bounds.
+	// The bytes of entries that may be in flight to one follower are limited. That limit adapts to the follower's link,
+	// between minAppendBytes and maxAppendBytes.
 	minAppendBytes = 256 << 10
 	maxAppendBytes = 16 << 20
 	// slowestLink is the rate, in bytes per second, that a deadline allows for. One entry can exceed a MiB.

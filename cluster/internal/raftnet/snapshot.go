@@ -67,11 +67,11 @@ func (s *transfer) Read(p []byte) (int, error) {
 }
 
 // abandonIfStalled closes the connections to a follower whose snapshot makes no progress, until ctx ends. Raft's only
-// deadline grows with the snapshot's size, and Raft sends that follower nothing else meanwhile. If its machine died
-// without a reset, it would stay behind for minutes after its return.
+// deadline grows with the snapshot's size, and Raft sends that follower nothing else meanwhile. If the follower's
+// machine died without closing the connection, the follower would thus stay behind for minutes after its return.
 //
-// Once all data is sent, the follower may need long to install it, so its responses to heartbeats count as progress.
-// A transfer from an earlier term holds nothing up, and is left alone.
+// Once all data is sent, the follower may need long to install it, so its responses to heartbeats count as progress. A
+// transfer from an earlier term is left alone, because it does not block the current leader's replication.
 func (t *Transport) abandonIfStalled(ctx context.Context, id raft.ServerID, addr raft.ServerAddress, term uint64, s *transfer) {
 	f := t.follower(id)
 	timeout := transferTimeout << min(f.abandoned.Load(), maxDoublings)
@@ -132,8 +132,9 @@ func (t *Transport) install(rpc raft.RPC, req *raft.InstallSnapshotRequest) bool
 	result, err := t.store.Snapshots.Install(req.LastLogIndex, req.LastLogTerm, func() bool {
 		if r := t.raft(); r != nil && req.Term >= r.CurrentTerm() {
 			// The snapshot replaces the log, and may lack entries that this node once had, so the node stops being
-			// trusted (sure of its log). Also record where the snapshot's log skipped terms, which nodes compare to
-			// detect diverged logs. The snapshot does not show that, so it comes from the sender's history.
+			// trusted (sure of its log). Also record the entries around each large jump in the terms of the sender's
+			// log, which nodes compare to detect diverged logs. The snapshot does not show those jumps, so the sender
+			// lists them in the request.
 			t.trust.lostIn.Store(req.Term)
 			covered := slices.DeleteFunc(historyIn(req), func(e member.Entry) bool { return e.Index > req.LastLogIndex })
 			if t.store.Commit(0, covered[:len(covered)-1]...) != nil {

@@ -29,8 +29,8 @@ const (
 	spareLag   = 4
 	// streamCheck is how often an idle stream checks that it is still needed, and the pause after a failed dial.
 	streamCheck = time.Second
-	// A stream is closed if the follower's disk would need more than two round trips plus maxBacklog to write the
-	// requests in flight.
+	// maxBacklog limits how far a follower's disk may fall behind its stream of entries. The stream is closed if the
+	// disk would need more than two round trips plus maxBacklog to write the requests in flight.
 	maxBacklog = 100 * time.Millisecond
 	// entryOverhead is about how many bytes an entry takes in addition to its data.
 	entryOverhead = 64
@@ -65,7 +65,7 @@ type stream struct {
 type sentAppend struct {
 	last  uint64
 	bytes int
-	full  bool // the request reached the limit of bytes in flight
+	full  bool // with this request, the bytes in flight reached the follower's limit
 	at    time.Time
 }
 
@@ -110,7 +110,7 @@ func (s *stream) close() {
 		s.changed.Broadcast()
 		s.wake.Notify()
 		if s.conn != nil {
-			go s.conn.Close() // TLS may wait for the link
+			go s.conn.Close() // in the background, because closing TLS sends an alert, which can block
 		}
 	}
 }
@@ -184,12 +184,14 @@ func (s *stream) sendNext(conn *appendConn) bool {
 	if stuckAt != 0 {
 		s.changed.Broadcast()
 	}
-	// A nonvoter gets entries only once they are committed. Nothing signals a commit, so poll for it.
+	// Some entries could not be sent yet, because a nonvoter gets entries only once they are committed. Nothing signals
+	// a commit, so try again after pollInterval.
 	if last > max(sendable, lastIndexOf(&req)) {
 		s.pausedUntil = time.Now().Add(pollInterval)
 		s.wake.Notify()
 	}
-	// Drop the request if s.sent has moved while the log was read, because Raft itself has then sent entries.
+	// Send the request only if it still follows the last entry that was sent. While the log was being read, Raft may
+	// have sent entries in a request of its own, which moves s.sent.
 	send := len(req.Entries) > 0 && s.sent == req.PrevLogEntry
 	if send {
 		s.sent, s.sentTerm, s.bytes = lastIndexOf(&req), req.Entries[len(req.Entries)-1].Term, s.bytes+size

@@ -27,7 +27,7 @@ type electionTimer struct {
 	mu      sync.Mutex
 	timeout time.Duration               // Raft's current ElectionTimeout
 	preVote *raft.RequestPreVoteRequest // the latest round, in which Raft sends the same request to every voter
-	granted int                         // pre-votes in that round, including this node's
+	granted int                         // the pre-votes granted in the latest round, including this node's
 	// ordinary counts the granted pre-votes that allow an election in the very next term; see countsWithoutSkip.
 	ordinary int
 }
@@ -44,9 +44,11 @@ func (t *Transport) electionTimeout(term, lastLogTerm uint64) time.Duration {
 }
 
 // failuresBefore counts the elections between lastLogTerm and term that failed, or whose leaders this node has missed.
-// Every leader begins with an entry, so each term without an entry stands for such an election. After a possible
-// restore of storage, a candidate jumps to a multiple of member.TermStride plus this count. So only the remainder of
-// term counts, not the skipped terms.
+// Every leader begins with an entry, so each term without an entry stands for one such election.
+//
+// Terms that a candidate has skipped after a possible restore of storage must not count. Such a candidate jumps to a
+// multiple of member.TermStride plus the number of failed elections. So the result is limited by the remainder of term
+// divided by member.TermStride.
 func failuresBefore(term, lastLogTerm uint64) uint64 {
 	return max(min(term-min(term, lastLogTerm), term%member.TermStride), 1) - 1
 }
@@ -110,8 +112,9 @@ func (t *Transport) campaignsIn(term uint64) bool {
 	return r != nil && r.State() == raft.Candidate && r.CurrentTerm() == term && !t.timer.gaveUp(term)
 }
 
-// awaitsResult reports whether the election of the current term, in which this node has voted, still has time. A voter
-// with a fast disk would otherwise start the next election while the candidate waits for a slow voter.
+// awaitsResult reports whether this node should delay its next election, because it has voted in the current term and
+// that election has not timed out yet. Without the delay, a voter with a fast disk would start the next election while
+// the candidate still waits for a slow voter.
 func (t *Transport) awaitsResult(next *raft.RequestPreVoteRequest) bool {
 	r, term := t.raft(), next.Term-1
 	if r == nil || term <= max(next.LastLogTerm, t.ledIn.Load()) {
@@ -121,7 +124,8 @@ func (t *Transport) awaitsResult(next *raft.RequestPreVoteRequest) bool {
 	return time.Since(r.LastContact()) < t.electionTimeout(term, next.LastLogTerm)
 }
 
-// noteLeader records that a term has a leader. The log alone would show that only once it has an entry of that leader.
+// noteLeader records that a term has a leader, so that its election is known to be over. This node's log would show
+// that only once it has an entry from that leader.
 func (t *Transport) noteLeader(term uint64) {
 	if term > t.ledIn.Load() {
 		t.ledIn.Store(term)

@@ -185,12 +185,12 @@ func (t *Transport) pass(rpc raft.RPC) {
 	}
 }
 
-// passIf hands a request that this node has made up to its own Raft, and waits until the request is handled. It polls
-// for a moment at which Raft is idle and ok returns true. It returns false if ok fails, or the transport is closed,
-// before that moment.
+// passIf creates an RPC from req, as if another node had sent it, hands it to this node's Raft, and waits until the
+// request is handled. It polls for a moment at which Raft is idle and ok returns true. It returns false if ok fails, or
+// the transport is closed, before that moment.
 //
-// The request is never queued, because ok could be outdated by the time Raft took it. It might then follow another
-// candidate's request, and depose that candidate.
+// The request is never queued, because ok could be outdated by the time Raft took it. Raft might then handle it just
+// after a real candidate's request, and depose that candidate.
 func (t *Transport) passIf(req any, ok func() bool) bool {
 	responses := make(chan raft.RPCResponse, 1)
 	for ok() {

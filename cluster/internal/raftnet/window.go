@@ -18,14 +18,16 @@ const (
 	minGap = time.Millisecond
 )
 
-// Window says how many entries may be in flight, and how far apart they must start. Without the gap, the first requests
-// of a burst would fill the window, and the others would wait for a whole round trip.
+// Window says how many log entries a leader may have in flight, and the least time (Gap) between the starts of two
+// entries. Without that gap, the first requests of a burst would use up all the entries, and the others would wait for
+// a whole round trip.
 type Window struct {
 	Entries int
 	Gap     time.Duration
 }
 
-// windowFor returns the window that keeps a link busy without queueing for a disk that takes write for each entry.
+// windowFor returns how many entries to keep in flight, so that the link stays busy but no entry queues for the disk.
+// write is how long the disk takes for one entry.
 //
 // That is one entry, plus the number of writes that fit into the round trip. The round trip is that of the fastest
 // recent heartbeat, so that a busy machine is not mistaken for a distant one.

@@ -24,7 +24,7 @@ type boltPage struct {
 const (
 	boltHeaderBytes, boltElementBytes  = 16, 16
 	boltBranch, boltLeaf, boltFreelist = 0x01, 0x02, 0x10 // types of page
-	boltBucketFlag                     = 0x01             // a flag of a leaf's element
+	boltBucketFlag                     = 0x01             // set on an element of a leaf page that is a bucket
 )
 
 // boltFile reads a Bolt file and claims each page that it finds in use, in order to detect a page that is used twice.

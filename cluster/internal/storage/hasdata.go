@@ -14,7 +14,9 @@ import (
 func HasData(dir string) (bool, error) {
 	end, err := os.Stat(filepath.Join(dir, logEndFile))
 	switch {
-	case errors.Is(err, fs.ErrNotExist): // the directory is unused, has lost files, or predates the log-end file
+	case errors.Is(err, fs.ErrNotExist):
+		// Without the file that records the end of the log, the directory is unused, has lost files, or is from an
+		// older version. So look at what else it contains.
 		return hasEntries(dir)
 	case err != nil:
 		return false, err

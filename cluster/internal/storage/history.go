@@ -59,8 +59,8 @@ func (s *Store) openHistory() error {
 // real log after a rollback or a recovery. No snapshot may be in the middle of its installation.
 func (s *Store) TrimHistory() error {
 	var committed uint64
-	// Find the last entry of the History that the log has, and keep everything up to it. The recorded commit index
-	// cannot serve as that limit, because it can be lower.
+	// Find the last entry of the History that the log has, and keep everything up to it. The commit index on disk
+	// cannot serve as that limit, because it can lag behind entries that are known to be committed.
 	for _, e := range s.History() {
 		if s.entry(e.Index) == e {
 			committed = max(committed, e.Index)
@@ -86,7 +86,7 @@ func (s *Store) SnapshotLoaded() (err error) {
 			if err := cmp.Or(os.Remove(mark), durable.SyncDir(filepath.Dir(mark))); !errors.Is(err, os.ErrNotExist) {
 				return err
 			}
-			return nil // Raft has shut down, so Install has discarded the snapshot
+			return nil // the marker is already gone: Raft has shut down, so Install has discarded the snapshot
 		})
 	}
 	s.history.changing.Lock()

@@ -14,7 +14,8 @@ import (
 
 const logEndFile = "log-end"
 
-// The file has two records, each an index and its checksum. v0.3.0 and older use only the first.
+// The logEndFile has two records: the index of the log's last entry, and the commit index. Each has a checksum. v0.3.0
+// and older use only the first record.
 const (
 	recordBytes     = 12
 	lastRecord      = 0 * recordBytes

@@ -44,7 +44,9 @@ func (o *openFiles) paths() (all []string) {
 // files.
 func (o *openFiles) changed(path string) (missing, replaced bool) {
 	now, err := os.Stat(path)
-	value, _ := o.files.Load(path) // read after the Stat, in case the store has just deleted the file
+	// Look the file up only after the Stat. If the store itself has just deleted the file, it is then no longer listed,
+	// and is not reported as missing.
+	value, _ := o.files.Load(path)
 	opened, open := value.(fs.FileInfo)
 	switch {
 	case !open:
@@ -107,7 +109,7 @@ func (s *Store) disappeared(path string) error {
 		"do not stop it before running highwater snapshot save FILE, then replace it")
 }
 
-// within shortens a path in the data directory.
+// within returns path relative to the data directory, or unchanged if that is not possible.
 func (s *Store) within(path string) string {
 	if relative, err := filepath.Rel(s.dir, path); err == nil {
 		return relative

@@ -76,7 +76,7 @@ type Options struct {
 // Term, vote and identity share one file, so a node that loses its vote also loses its identity and cannot
 // vote twice in a term.
 type Store struct {
-	Stable    raft.StableStore // a running Raft needs RaftStable
+	Stable    raft.StableStore // the term and vote; a running Raft must use RaftStable instead
 	Log       raft.LogStore
 	Snapshots *Snapshots
 
@@ -111,7 +111,9 @@ func Open(o Options) (_ *Store, err error) {
 	o.Logger = cmp.Or(o.Logger, hclog.NewNullLogger())
 	s := &Store{dir: o.Dir, logger: o.Logger, gate: writeGate{logger: o.Logger, hook: o.BeforeWrite}}
 	s.updating = make(task.Lock, 1)
-	// Bolt panics on corrupt pages and faults on missing ones. It then keeps its locks, so Close would hang.
+	// Report a corrupt Bolt file as lost state instead of crashing. Bolt panics on a corrupt page, and a missing page
+	// causes a memory fault, which SetPanicOnFault turns into a panic. The store is not closed after a panic, because
+	// Bolt still holds its locks and Close would hang.
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {

@@ -50,7 +50,7 @@ func repairTail(dir string, segmentBytes int, used uint64) error {
 	hadEntries := used == last.ID+1
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if errors.Is(err, os.ErrNotExist) && !hadEntries {
-		return nil // raft-wal creates the missing, unused segment
+		return nil // the last segment is missing but never had entries, so raft-wal can safely create it
 	}
 	if err != nil {
 		return err
@@ -117,8 +117,10 @@ const (
 type walTail struct {
 	entries uint64 // the number of entries up to the last commit frame
 	end     int64  // where the last commit ends; 0 if there is none
-	sealed  bool   // the last commit includes the segment's index frame, which seals the segment
-	index   int64  // where the entry offsets in that index frame begin
+	// sealed means that the last commit includes the segment's index frame, so that the segment accepts no more
+	// entries.
+	sealed bool
+	index  int64 // if sealed, where the entry offsets in the segment's index frame begin
 }
 
 // walCommit is a commit frame.
@@ -126,7 +128,9 @@ type walCommit struct {
 	start, end int64 // the bytes that the commit covers; the frame itself is at end
 	crc        uint32
 	entries    uint64
-	index      int64 // where the index's offsets begin; 0 if the commit covers no index
+	// index is where the entry offsets in the segment's index frame begin, or 0 if the commit does not cover that
+	// frame.
+	index int64
 }
 
 func (c walCommit) corrupt(f io.ReaderAt) (bool, error) {

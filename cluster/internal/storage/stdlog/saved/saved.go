@@ -10,7 +10,8 @@ import (
 	"reflect"
 )
 
-// The settings. They stay the defaults on Windows, where capnslog has fewer imports and is initialized first.
+// The standard logger's settings, as saved before capnslog replaced them. On Windows, capnslog has fewer imports and is
+// initialized before this package, so these variables keep their default values.
 var (
 	Output io.Writer = os.Stderr
 	Flags            = log.LstdFlags
