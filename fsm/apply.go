@@ -82,9 +82,10 @@ func (s *State) execute(c Command) Result {
 		return Result{Err: full}
 	}
 	r := s.run(c, t.level)
-	// Do not store a temporary error. If the caller is at its limit of idempotency keys, the command could only renew
-	// or remove state. Store its result then only if a retry needs it: a failed command, or a batch of renewals and
-	// releases, can safely run again.
+	// Return without storing the result under the idempotency key in two cases. The first is a temporary error, which a
+	// retry might not get. The second is a caller at its limit of idempotency keys, whose command ran only because it
+	// just renews or removes state. Its result is stored only if a retry needs it, and a failed command, or a batch of
+	// renewals and releases, can safely run again.
 	if !isFinal(r) || full != nil && (r.Err != nil || r.Batch != nil) {
 		return r
 	}

@@ -11,7 +11,9 @@ import (
 const (
 	answerError = 1
 	answerData  = 2 // leases, waiters, sequences, sessions, token, floor, index, flags
-	answerPool  = 3 // like answerData, with a limit after each waiter; used only if a waiter has one (since levelPools)
+	// answerPool is answerData with each waiter's Limit after that waiter. It is used only if a request waits for a
+	// pool, and exists since levelPools.
+	answerPool = 3
 )
 
 // The flags of an answer.

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// shortTTL is in ms. When a cluster is rebuilt from a backup, a lease with at most this TTL gets a whole new TTL,
-// because its holder is probably renewing it, even if the backup shows no renewal yet.
+// shortTTL is the longest TTL, in ms, at which a lease is assumed to be renewed regularly. When a cluster is rebuilt
+// from a backup, such a lease gets a whole new TTL, even if the backup shows no renewal yet.
 const shortTTL = 60_000
 
 // KeptLeases makes a restore into an empty state keep the leases of a backup. It calls each with chunks of records,
@@ -39,7 +39,7 @@ func KeptLeases(in io.Reader, takenAt, now time.Time, each func(chunk []byte) er
 			if h := backup.decodeLease(body); body.err == nil && backup.keep(&h, takenAt, now) {
 				err = chunks.add(recordKept, writer(nil).keptLease(&h))
 			}
-		default: // this kind follows the leases in a snapshot, so all leases have been read
+		default: // every other kind of record comes after the leases, so all leases have been read
 			return chunks.flush()
 		}
 		if invalid := body.finish(); invalid != nil {

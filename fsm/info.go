@@ -29,8 +29,9 @@ type Info struct {
 	// Digest is a rolling hash of every applied entry (index, term and data) and, from feature level 3, of its effects.
 	// Nodes at the same index have the same digest unless one has diverged.
 	Digest uint64
-	// Ceiling is the highest number that the rate limit allows at the current authority time. It bounds the tokens, and
-	// the values of sequences without an explicit start.
+	// Ceiling is the highest token that may have been issued by the current authority time. It rises by
+	// lease.TokensPerSecond each second, which limits the rate of grants. It also bounds the values of sequences
+	// without an explicit start.
 	Ceiling lease.Token
 	// Unprotected, unless empty, warns that tokens may repeat. It says why a leader could not safely advance the floor
 	// after a possible rollback of storage.
@@ -83,8 +84,9 @@ func (s *State) Info() Info {
 	}
 	if i.Budget != 0 && i.Size > i.Capacity/2 {
 		if expires, ok := s.keys.lastExpiry(); ok {
-			// The state is over half full, so make the leader advance time when the idempotency keys expire. An idle
-			// cluster would otherwise keep them, and could stay full.
+			// The state uses over half of its memory capacity. Count the last expiry of an idempotency key as a
+			// deadline, so that the leader advances time and the keys are dropped. An idle cluster would otherwise keep
+			// them, and could stay full.
 			at(expires + 1)
 		}
 	}

@@ -150,8 +150,9 @@ func (c Acquire) resume(s *State, at requestRef) Result {
 	if h.request != c.Request {
 		s.reassign(&h, c.Request, c.Node)
 	}
-	// Mark the result as replayed even if the request ID is the lease's own. The receiving node has then sent the
-	// command twice, but the first time may already have been a client's retry that took over an existing lease.
+	// Mark the result as replayed even if the lease already had this request ID. That means that the receiving node has
+	// sent the command twice. It does not mean that this request created the lease: it may be a client's retry, whose
+	// first copy took over an existing lease.
 	return s.grantResult(&h, true)
 }
 

@@ -42,7 +42,7 @@ var opBatch = define(batchKind, 1, anyNode, addsNothing, repeatable, func(r read
 	commands := makeList[Command](n)
 	for i := range commands {
 		body := r.take(r.count(unlimited))
-		if len(body) > 0 && body[0] == batchKind { // checked first, to bound the recursion
+		if len(body) > 0 && body[0] == batchKind { // reject a nested batch before decoding it, to bound the recursion
 			r.fail("a batch in a batch")
 		}
 		if r.err != nil {

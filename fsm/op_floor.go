@@ -34,9 +34,9 @@ func (c SetFloor) apply(s *State) Result {
 	return Result{}
 }
 
-// RaiseFloor makes the next token larger than AtLeast. If AtLeast is near or above the highest token that the rate
-// limit allows now, that limit rises too, and grants pause for Delay ms. The limit is never lowered, because it also
-// bounds sequences, which may be near it.
+// RaiseFloor makes the next token larger than AtLeast. Tokens may not exceed a ceiling (Info.Ceiling), which rises by
+// lease.TokensPerSecond each second. If AtLeast is near or above the ceiling, the ceiling is raised too, and grants
+// pause for Delay ms. The ceiling is never lowered, because it also bounds sequences, which may be near it.
 type RaiseFloor struct {
 	AtLeast lease.Token
 	Delay   int64

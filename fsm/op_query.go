@@ -70,8 +70,8 @@ func (r *reader) query(q Query) (Query, error) {
 	return q, nil
 }
 
-// list returns one page of the visible values; if visible is nil, all values are visible. add reports whether the page
-// has room left.
+// list returns one page of the values that ascend yields and visible accepts; a nil visible accepts all. It calls add
+// to append each value to the Answer, and add reports whether there is room for more.
 func list[V any](
 	ascend func(string, func(string, V) bool), p lease.Page, visible func(V) bool, add func(*Answer, string, V) bool,
 ) (a Answer) {

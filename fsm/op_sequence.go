@@ -6,8 +6,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Next takes Count values of a sequence, all or none. A new sequence starts above the floor, and has the same rate
-// limit as tokens. So if the cluster is rebuilt later, its automatic floor is above all of the sequence's values.
+// Next takes Count values of a sequence, all or none. A new sequence starts above the floor and, like tokens, may rise
+// by at most lease.TokensPerSecond per second on average. The automatic floor rises at that rate too. So if the cluster
+// is rebuilt later, its automatic floor is above all of the sequence's values.
 type Next struct {
 	Sequence string
 	Count    int64

@@ -36,7 +36,8 @@ func (c CreateSession) apply(s *State) Result {
 	if c.ID == (lease.SessionID{}) {
 		return Result{Err: lease.BadRequest("session", "must be an id")}
 	}
-	if sess, ok := s.sessions.Get(c.ID.String()); ok { // the receiving node has repeated its own attempt
+	// The session exists if the node that generated its ID has sent the command twice. Return it unchanged.
+	if sess, ok := s.sessions.Get(c.ID.String()); ok {
 		if sess.owner != c.Caller.Name {
 			return Result{Err: foreignSession()}
 		}

@@ -117,7 +117,8 @@ func readCompactBatch(stored string, nameAt func(int) string, each func(Result))
 	return r.finish()
 }
 
-// otherResult reads a result whose encoding begins with shared bytes of previous, and returns that encoding too.
+// otherResult reads a result of the kind compactOther. Its encoding is the first shared bytes of previous, the encoding
+// of the last such result, followed by bytes from the input. It returns the result and its whole encoding.
 func (r *reader) otherResult(previous string, shared int64) (Result, string) {
 	if shared < 0 || shared > int64(len(previous)) {
 		r.fail("a result shares %d bytes with one of %d", shared, len(previous))

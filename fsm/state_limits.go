@@ -30,7 +30,8 @@ var defaultLimits = limits{
 const (
 	// MaxBudget is the largest budget, in bytes.
 	MaxBudget = 1 << 50
-	// maxRetention limits the part of a budget that the history takes, and also the part that the events take.
+	// maxRetention is the most bytes of the state's memory budget that the history of ended leases may take. The events
+	// may take as many again.
 	maxRetention = 64 << 20
 )
 
@@ -43,7 +44,8 @@ func (s *State) retention() int64 {
 	return min(s.budget/8, maxRetention)
 }
 
-// capacity is the part of the budget that size may reach, or zero without a budget.
+// capacity returns the limit of State.size in bytes: the memory budget, minus the room for the history and the events.
+// It returns zero if there is no budget.
 func (s *State) capacity() int64 {
 	if s.budget == 0 {
 		return 0
@@ -122,7 +124,8 @@ func (s *State) checkLeaseQuota(a *acquisition, quota int) *lease.Error {
 	return s.checkQuota(a.owner, "leases", s.usage.of(a.owner).Leases+len(a.resources), quota)
 }
 
-// isFull reports whether checkMemory refuses any owner that has state, or a request without an API key.
+// isFull reports whether the memory budget refuses new records to any API key that already has some, or to requests
+// without an API key.
 func (s *State) isFull() bool {
 	for owner := range s.usage.byOwner {
 		if s.checkMemory(owner) != nil {

@@ -45,7 +45,8 @@ func (s *State) firstForSlot(at slot) (first uint64) {
 }
 
 // nextInPool returns which waiter of a pool gets a freed slot next, by its arrival number, and that slot. The number is
-// zero if no waiter can have one. On the way, it removes from s.freedSlots the slots that none of them can have.
+// zero if no waiter can have one. On the way, it removes from s.freedSlots the slots that no waiter of the pool can
+// have.
 //
 // It returns the lowest usable slot. A waiter can take any slot below its limit, so a waiter that could take a higher
 // slot can take the lowest too.

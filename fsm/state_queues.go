@@ -91,8 +91,9 @@ func (s *State) dequeue(w *waiter, reason lease.Reason) {
 		switch {
 		case w.limit == 0:
 			s.markFreed(name)
-		// The waiter was for a pool. It can have kept a vacant slot from others only if a limit was delaying grants,
-		// because it would otherwise have taken that slot. So only then do the pool's slots need another look.
+		// The waiter was for a pool. It would already have taken any vacant slot that it was first in line for, unless
+		// the limit on tokens per second or on leases was delaying grants. So only in that case can its departure free
+		// a slot for another waiter.
 		case s.stalled:
 			s.markPoolFreed(name, int(w.limit))
 		}
@@ -199,9 +200,9 @@ func (s *State) grantSlot(w *waiter) (next uint64) {
 	return next
 }
 
-// grantWaiter grants resources to a waiter that is first in line for them. If the rate limit or the limit on leases
-// prevents that for now, the waiter stays queued. Any other error ends its wait. grantWaiter returns false if it has
-// ended the wait, and the resources should go to the next waiter at once.
+// grantWaiter grants resources to a waiter that is first in line for them. If the limit on tokens per second or on the
+// number of leases prevents that for now, the waiter stays queued. Any other error ends its wait. grantWaiter returns
+// false if it has ended the wait, and the resources should go to the next waiter at once.
 func (s *State) grantWaiter(w *waiter, resources []string) bool {
 	if err := s.checkLeaseQuota(&w.acquisition, w.leaseQuota); err != nil {
 		// The owner is over its quota. End the wait, because at the head of the queue it would block other API keys.
@@ -218,10 +219,10 @@ func (s *State) grantWaiter(w *waiter, resources []string) bool {
 		s.settle(w, s.grantResult(&h, false))
 	case err.Code == lease.CodeTooBusy:
 		s.stalled = true
-	default: // the tokens are exhausted
+	default: // the token counter has reached lease.MaxToken, so the wait can never succeed
 		s.reject(w, err)
 		// For a pool, return true although the waiter was rejected, so that the slot is not offered to the next waiter
-		// in this pass. Released versions do that, and all replicas must behave alike.
+		// in this pass. That is a quirk of released versions, which must stay because all replicas must behave alike.
 		return w.limit == 0
 	}
 	return true
@@ -260,8 +261,9 @@ func withArrivals(set []uint64, arrivals ...uint64) []uint64 {
 	return set
 }
 
-// retryStalled reconsiders the waiters whose grants were delayed by the rate limit or the limit on leases. It scans
-// every queue, so it runs only once in each second of authority time and when the floor changes, not in every entry.
+// retryStalled reconsiders the waiters whose grants were delayed by the limit on tokens per second or on the number of
+// leases. It scans every queue, so it runs only once in each second of authority time and when the floor changes, not
+// in every entry.
 func (s *State) retryStalled() {
 	if !s.stalled {
 		return

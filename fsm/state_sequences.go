@@ -61,11 +61,12 @@ func nameHash(name string) uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// raiseTombstone creates or raises a tombstone.
+// raiseTombstone merges q into the tombstone for a name's hash, the record that a deleted sequence leaves behind. It
+// creates the tombstone if there is none, and never lowers its last value.
 func (s *State) raiseTombstone(hash uint64, q sequence) {
 	old, _ := s.tombstones.Get(hash)
 	q = q.merge(old)
-	q.issued = false // tombstones do not store this flag
+	q.issued = false // snapshots do not store this flag for a tombstone
 	s.tombstones.Set(hash, q)
 }
 

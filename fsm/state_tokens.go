@@ -8,8 +8,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// continueAbove sets the floor, and moves the token counter to it. If the rate limit would allow less than a second's
-// worth of tokens above the new floor, grants pause for delay ms. The limit then restarts from the floor or above.
+// continueAbove sets the floor, and moves the token counter to it. Tokens may not exceed a ceiling, which rises by
+// lease.TokensPerSecond each second. If the new floor is less than a second's worth of tokens below the ceiling, grants
+// pause for delay ms. The ceiling then rises again from the floor or above.
 func (s *State) continueAbove(floor lease.Token, delay int64) {
 	if s.now < s.grantsFrom || floor > s.ceiling()-1<<lease.FloorShift {
 		from := max(s.grantsFrom, s.now+delay)
@@ -19,7 +20,8 @@ func (s *State) continueAbove(floor lease.Token, delay int64) {
 	s.retryStalled()
 }
 
-// second returns the whole seconds since grants started, or -1 before that.
+// second returns the whole seconds of authority time since grants started or last resumed (s.grantsFrom), or -1 before
+// that time.
 func (s *State) second() int64 {
 	if s.now < s.grantsFrom {
 		return -1
@@ -27,8 +29,8 @@ func (s *State) second() int64 {
 	return (s.now - s.grantsFrom) / 1000
 }
 
-// checkGranting returns an error until grants have started. The error is rare, because the leader holds requests until
-// then.
+// checkGranting returns an error while there is no floor yet, or grants are paused after a change of the floor. The
+// error is rare, because the leader delays such requests until grants start.
 func (s *State) checkGranting() *lease.Error {
 	if !s.floorSet {
 		return limit.NoFloor.Reached(time.Second)
@@ -43,7 +45,8 @@ func (s *State) checkGranting() *lease.Error {
 // now.
 func (s *State) ceiling() lease.Token { return s.ceilingAt(s.now) }
 
-// ceilingAt is the rate limit: rateFrom + ((1 + whole seconds since grants started) << 18), at most MaxToken.
+// ceilingAt returns the highest token that may have been issued by the authority time now. That is s.rateFrom, plus
+// lease.TokensPerSecond for each second that has begun since s.grantsFrom, and at most lease.MaxToken.
 func (s *State) ceilingAt(now int64) lease.Token {
 	seconds := lease.Token(1 + (now-s.grantsFrom)/1000)
 	if seconds > (lease.MaxToken-s.rateFrom)>>lease.FloorShift {
@@ -52,7 +55,8 @@ func (s *State) ceilingAt(now int64) lease.Token {
 	return s.rateFrom + seconds<<lease.FloorShift
 }
 
-// rateReached is the error at the ceiling, which rises with the next second of authority time.
+// rateReached returns the error for a request that would exceed lease.TokensPerSecond. It suggests a retry at the next
+// second of authority time, when more tokens and values become available.
 func (s *State) rateReached() *lease.Error {
 	rest := 1000 - (s.now-s.grantsFrom)%1000
 	return limit.TokenRate.Reached(millis(rest), lease.TokensPerSecond)

@@ -44,7 +44,7 @@ type eventLog struct {
 	// pending has the current entry's events. They are packed only when the entry ends, because a later grant in the
 	// same entry adds its token to the event that ended the previous lease.
 	pending []event
-	endings map[string]uint32 // by resource: the number of the pending event that ended its lease
+	endings map[string]uint32 // by resource: the EventID.N of the pending event that ended its lease
 }
 
 // maxReusedEvents is the most events for which the buffers of one log entry are kept for the next entry.

@@ -30,7 +30,8 @@ func unpackEnded(r packed.Record, superseded lease.Token) (e endedLease) {
 	return e
 }
 
-// history stores the most recently ended leases. Their positions are consecutive, and local to this node.
+// history stores the most recently ended leases. Each has a position, a number that rises by one with each lease.
+// Positions are not replicated, and can differ between nodes.
 type history struct {
 	records    packed.Queue
 	successors []lease.Token // for each ended lease, the next token granted on one of its resources, or 0
@@ -38,7 +39,8 @@ type history struct {
 	size       int64         // estimated bytes
 	scratch    []byte
 
-	// byToken and latest map to a record's position and the number of its lease's resources.
+	// byToken and latest are indexes. Each value holds the position of an ended lease in records, and how many
+	// resources that lease had.
 	byToken packed.Map
 	latest  packed.Map // by resource: its last ended lease, until the resource is granted again
 }
@@ -78,8 +80,8 @@ func (h *history) add(e *endedLease) {
 		if e.superseded == 0 {
 			h.latest.Set(name, value)
 		} else {
-			// The resource has been granted again since e, so no ended lease is its latest. Remove any earlier entry,
-			// which a restore can leave behind.
+			// The resource has been granted again since e ended, so it must have no entry in h.latest. Remove any entry
+			// for an earlier lease, which a restore can leave behind.
 			h.latest.Delete(name)
 		}
 	}

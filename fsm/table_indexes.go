@@ -13,7 +13,7 @@ func tree[T any](compare func(a, b T) int) *btree.BTreeG[T] {
 	return btree.NewBTreeGOptions(func(a, b T) bool { return compare(a, b) < 0 }, btree.Options{NoLocks: true})
 }
 
-// expiry orders records by deadline. The ID is a token, an arrival or a session ID.
+// expiry orders records by deadline. The ID is a lease's token, a waiter's arrival number or a session's ID.
 type expiry[ID cmp.Ordered] struct {
 	deadline int64
 	id       ID
@@ -54,7 +54,8 @@ func (a queueEntry) compare(b queueEntry) int {
 	return cmp.Or(cmp.Compare(a.resource, b.resource), cmp.Compare(a.arrival, b.arrival))
 }
 
-// poolEntry indexes a pool's waiters by limit, so that finding the first one for a slot skips those with lower limits.
+// poolEntry indexes a pool's waiters by their limit, the number of slots that each may use. A search for the first
+// waiter for a slot can thus skip those whose limit excludes that slot.
 type poolEntry struct {
 	pool    string
 	limit   int

@@ -15,8 +15,8 @@ import (
 type leaseTable struct {
 	byToken    packed.Map                  // the records
 	byResource packed.Map                  // the token of each held resource
-	byDeadline packed.Map                  // keys only; excludes leases on a session
-	heldSlots  btree.Map[string, *slotSet] // by pool; see cacheSlot
+	byDeadline packed.Map                  // a set of deadlineKey values; omits leases on a session
+	heldSlots  btree.Map[string, *slotSet] // a cache of each pool's held slots; see cacheSlot
 	scratch    []byte
 }
 

@@ -11,7 +11,7 @@ type Usage struct {
 	// Keys counts idempotency keys, except those of live leases and waiters, which have limits of their own.
 	Keys      int
 	Responses int   // bytes stored under idempotency keys
-	Bytes     int64 // estimated memory of all the above
+	Bytes     int64 // the estimated memory of all records of the API key
 }
 
 // Estimated heap bytes of each record with its index entries, excluding text. They decide what is refused, so
@@ -20,12 +20,12 @@ const (
 	leaseBytes      = 88
 	waiterBytes     = 400
 	resourceBytes   = 32
-	queueEntryBytes = 64 // for each resource of a waiter
+	queueEntryBytes = 64 // a waiter's entry in the queue of one resource
 	sessionBytes    = 288
 	sequenceBytes   = 160
 	tombstoneBytes  = 64
 	keyBytes        = 56
-	delayBytes      = 384 // including a name
+	delayBytes      = 384 // a lock delay, including its resource's name
 	minHoldBytes    = 192
 	endedBytes      = 48
 	eventBytes      = 16

@@ -266,7 +266,7 @@ func (m *Map) delete(n *node, key string, last bool) (old Record, found bool) {
 
 // rebalance removes child i if it is empty, or merges it with a neighbour if both are small.
 func (m *Map) rebalance(n *node, i int) {
-	bound := max(i-1, 0) // the key between the two children
+	bound := max(i-1, 0) // the index of the key that separates child i from its neighbour
 	switch child := n.children[i]; {
 	case len(n.children) == 1: // if the only child is empty, n's parent removes n
 	case child.count == 0:

@@ -76,7 +76,8 @@ func (p *page) search(key string) (i int, found bool) {
 	if high < len(p.slots) && p.slots[high].head == head {
 		high = p.countBelow(uint64(head) + 1)
 	}
-	// Search the slots with an equal head by bisection, but try the last first, because new keys are often the largest.
+	// The slots from low up to high begin with the same bytes (head) as the key. Bisect them by their whole suffixes,
+	// but try the last slot first, because new keys are often the largest.
 	for i := high - 1; low < high; i = (low + high) / 2 {
 		switch suffix := p.suffix(i); {
 		case suffix == key:
@@ -110,8 +111,8 @@ func (p *page) countBelow(head uint64) (n int) {
 	return n
 }
 
-// spare is the free space that repacking leaves. The last page of a map gets more, because it receives every
-// write when keys ascend.
+// spare returns how many free bytes to leave in the page's data when it is reallocated. The last page of a map gets
+// more, because it receives every write when keys ascend.
 func (p *page) spare(last bool) int {
 	if last {
 		return pageBytes

@@ -107,8 +107,9 @@ func (v *QueueView) From(reached func(Record) bool) iter.Seq[Record] {
 	}
 }
 
-// skip returns what a search for the first record that satisfies reached must read, besides the uncompressed tail. It
-// omits the head and the leading chunks if all their records come before that record.
+// skip narrows a search for the first record that satisfies reached. It returns the head and the compressed chunks that
+// the search must read before the uncompressed tail. It omits the head and the leading chunks if all their records come
+// before the record that is sought.
 func (v *QueueView) skip(reached func(Record) bool) (head string, chunks []chunk) {
 	if len(v.tail) > 0 {
 		if first, _ := cutText(immutable(v.tail)); !reached(Record(first)) {
