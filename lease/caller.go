@@ -39,7 +39,8 @@ type Quota struct {
 // without a key belongs to every caller.
 func (c Caller) Owns(owner string) bool { return c.Operate || c.Name == owner || owner == "" }
 
-// OwnsLease is Owns for a lease on resources.
+// OwnsLease reports whether the caller may act on a lease that the API key owner has acquired on resources. It may if
+// [Caller.Owns] says so, or if OperateOn covers each of the resources.
 func (c Caller) OwnsLease(owner string, resources []string) bool {
 	return c.Owns(owner) || !slices.ContainsFunc(resources, func(name string) bool {
 		return !slices.ContainsFunc(c.OperateOn, func(prefix string) bool { return Covers(prefix, name) })
