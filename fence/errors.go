@@ -126,7 +126,7 @@ const (
 	stateTerminated    = "57P01"
 	stateNotAccepting  = "57P03"
 	stateUnknown       = "40003"
-	stateInternal      = "XX000" // also from Pgpool-II, when it loses its server
+	stateInternal      = "XX000" // internal error; Pgpool-II also sends it when it loses its server
 	stateDiskFull      = "53100"
 	stateIOError       = "58030"
 )

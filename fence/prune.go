@@ -37,7 +37,7 @@ type Prune struct {
 type Pruned struct {
 	Marks    int64       `json:"marks"`    // how many marks were examined
 	Prunable int64       `json:"prunable"` // how many marks can be removed
-	Removed  int64       `json:"removed"`  // fewer than Prunable if writers used some meanwhile
+	Removed  int64       `json:"removed"`  // how many were removed; fewer than Prunable if writers used some meanwhile
 	Least    lease.Token `json:"least"`    // the new minimum mark
 	// Live counts the leased resources whose token is below Least. Each keeps its mark, or is given a mark.
 	Live int `json:"live"`

@@ -61,7 +61,7 @@ func commitError(err error) error {
 		return err
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded),
 		state == stateUnknown, state == stateInternal,
-		reported.severity == "PANIC", state == stateDiskFull, state == stateIOError, // the commit's record may have reached the log
+		reported.severity == "PANIC", state == stateDiskFull, state == stateIOError, // the commit may be in the WAL
 		strings.HasPrefix(state, "57P"): // the server is shutting down
 		return claim.InDoubt(err)
 	}

@@ -41,7 +41,8 @@ type TableOptions struct {
 	// Writers are added to the writers of earlier cooperative installations; the installing role is always a writer.
 	Cooperative bool
 
-	// Keep names the options that stay as they are. The command line keeps every option that it is not given.
+	// Keep names the options that keep their values from the earlier installation. The command line keeps every option
+	// that it is not given.
 	Keep Keep
 }
 

@@ -100,7 +100,9 @@ func once[T Tx](ctx context.Context, tokens []Token, begin func(context.Context)
 // afterRollback adds a rollback's failure to err, unless the failure shows that the transaction or its session has
 // ended.
 func afterRollback(err, failed error) error {
-	var pgx interface{ SafeToRetry() bool } // pgx closes its connection after any failed rollback
+	// This interface recognizes an error of pgx, which closes its connection after any failed rollback. The transaction
+	// has then ended.
+	var pgx interface{ SafeToRetry() bool }
 	if failed == nil || disconnected(failed) || errors.As(failed, &pgx) ||
 		errors.Is(failed, sql.ErrTxDone) || errors.Is(failed, lease.ErrOutcomeUnknown) {
 		return err
@@ -161,8 +163,9 @@ func InTx(ctx context.Context, db *sql.DB, options *sql.TxOptions, fn func(*sql.
 	begin := func(ctx context.Context) (*sql.Tx, error) { return db.BeginTx(ctx, options) }
 	return InTxOf(ctx, begin, func(tx *sql.Tx) error {
 		err := fn(tx)
-		// Bun's driver reports success for the commit of a failed transaction, in which this statement fails. Unlike
-		// a query, it also works while fn has left Rows open.
+		// With Bun's driver, detect a failed transaction by running a harmless statement, because that driver reports
+		// success for the commit of a failed transaction. UNLISTEN is used because, unlike a query, it also works while
+		// fn has left Rows open.
 		if err == nil && reflect.TypeOf(db.Driver()).String() == "pgdriver.Driver" {
 			_, err = tx.ExecContext(ctx, "unlisten fence_block")
 		}
@@ -191,7 +194,7 @@ func InTxOf[T SQLTx](ctx context.Context, begin func(context.Context) (T, error)
 type sqlTx[T SQLTx] struct {
 	own   T
 	began context.Context
-	ended bool // prevents a rollback after the end, for which an ORM would still run its rollback hooks
+	ended bool // prevents a rollback of an ended transaction, for which an ORM would still run its rollback hooks
 }
 
 func (tx *sqlTx[T]) Exec(ctx context.Context, query string, args ...any) error {

@@ -35,11 +35,11 @@ const (
 	caseLateDuringWrite   = 27 // A write with a stale token does not pass while the successor's write is open.
 	caseAbortedWrite      = 28 // After a successor aborts its write, the older token is rejected only if the mark rose.
 	caseRace              = 30 // If two holders write at the same moment, the newer value remains.
-	caseLostUpdate        = 38 // A seal prevents a lost update. Without --authority, the loss is first shown unsealed.
+	caseLostUpdate        = 38 // A seal prevents a lost update, which occurs without one (not shown with --authority).
 	caseIndependence      = 56 // One resource's mark does not affect another's.
 	caseColumns           = 57 // With --columns, only updates of unlisted columns need no token.
 	caseInsert            = 58 // --allow-insert exempts only resources that have no mark yet.
-	caseMaintenance       = 59 // Maintenance needs no token for one transaction, keeps the mark, and is logged.
+	caseMaintenance       = 59 // A maintenance transaction needs no token, keeps the mark, and is logged.
 	caseEviction          = 60 // A stalled holder is evicted, and its successor commits.
 	casePruning           = 61 // After a prune, live leases are accepted and a late holder is rejected.
 	caseOperations        = 62 // With --operations, only the unlisted operations need no token.
@@ -79,7 +79,8 @@ func (r *run) races() {
 			Expected: "B's value, and B's mark", Seen: "the same", OK: true}
 		for n := 0; n < races && result.OK; n++ {
 			resource := r.Resource
-			if !r.Owners { // use a new resource each time, so that the writers also race to create the mark
+			// On scratch data, use a new resource for each race, so that the writers also race to create its mark.
+			if !r.Owners {
 				resource += fmt.Sprintf("/race-%d", n+1)
 			}
 			a := r.acquire(resource, "A")

@@ -65,7 +65,7 @@ func (t exemptTarget) begin(ctx context.Context, sql, resource, value string, to
 	return t.table.Begin(ctx, statements, tokens...)
 }
 
-// Write takes SQL in place of a path's name.
+// Write implements Target, but its second argument is the SQL to run instead of the name of a write path.
 func (t exemptTarget) Write(ctx context.Context, sql, resource, value string, tokens ...fence.Token) error {
 	pending, err := t.begin(ctx, sql, resource, value, tokens...)
 	if err != nil {
@@ -114,7 +114,8 @@ type exemptStep struct {
 // rejected is the value of exemptStep.want for a transaction that must fail and change nothing.
 const rejected = "rejected"
 
-// exemptions checks that each exemption admits what it should, and no late write.
+// exemptions checks that each exemption of a SQL guard allows the writes without a token that it should, and lets no
+// write with a stale token through.
 func (r *run) exemptions() {
 	exempter, ok := r.target.(Exempter)
 	if !ok {
@@ -195,7 +196,8 @@ func (r *run) sealDuringInsert(t exemptTarget) {
 		Seen: seen + ", claim " + verdict(claimErr) + ", insert " + verdict(insertErr)})
 }
 
-// maintenance checks that maintenance lasts one transaction, keeps the mark, and is recorded.
+// maintenance checks a maintenance transaction, in which a maintainer may write without a token. The exemption must end
+// with the transaction, leave the mark unchanged, and appear in the maintenance log.
 func (r *run) maintenance(t exemptTarget, late fence.Token) {
 	if t.table.BeginMaintenance == "" {
 		r.skip(fmt.Sprintf("maintenance (%d): the check's role is not a maintainer", caseMaintenance))

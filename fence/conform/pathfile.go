@@ -22,7 +22,8 @@ type pathFile struct {
 	Paths []path     `json:"paths"`
 }
 
-// action is how a path writes, or how the value is read. Exactly one of its exported fields is set.
+// action is the SQL, command or HTTP request with which one of the user's write paths writes, or with which the value
+// is read back. Exactly one of its exported fields is set.
 type action struct {
 	SQL     string   `json:"sql,omitzero"`
 	Command *command `json:"command,omitzero"`
@@ -80,7 +81,7 @@ func parsePaths(file []byte, database bool) (list pathFile, err error) {
 		d := jsontext.NewDecoder(bytes.NewReader(file))
 		for string(d.StackPointer()) != pointer {
 			if _, err := d.ReadToken(); err != nil {
-				return errorAt(file, 0, format, args...) // the field is missing
+				return errorAt(file, 0, format, args...) // the field is missing, so it has no position in the file
 			}
 		}
 		return errorAt(file, d.InputOffset(), format, args...)

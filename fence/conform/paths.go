@@ -139,10 +139,12 @@ func (o *userPaths) RaisedBy(ctx context.Context, resource string) (who string, 
 	return "", nil, nil
 }
 
-// substitution has the values of the placeholders. token is empty in a write without a token.
+// substitution has the values for the placeholders {token}, {resource} and {value} in the user's write paths. token is
+// empty in a write without a token.
 type substitution struct{ token, resource, value string }
 
-// Write implements Target. Paths have no placeholder for the holder.
+// Write implements Target. A write path gets only the token's number through {token}, because there is no placeholder
+// for the holder.
 func (o *userPaths) Write(ctx context.Context, name, resource, value string, tokens ...fence.Token) error {
 	at := slices.IndexFunc(o.paths, func(p path) bool { return p.Name == name })
 	if resource != o.resource || at < 0 || len(tokens) > 1 {
@@ -183,7 +185,8 @@ func (o *userPaths) Read(ctx context.Context, resource string) (string, error) {
 
 func usesToken(t template) bool { return slices.Contains(t.names, "token") }
 
-// fill returns the statements with their arguments, and whether they present the token themselves.
+// fill returns an action's SQL statements with the placeholders' values as arguments. presentsToken reports whether the
+// SQL uses {token}, and so presents the token itself.
 func (a action) fill(f substitution) (statements []Statement, presentsToken bool) {
 	values := map[string]any{"resource": f.resource, "value": f.value}
 	if f.token != "" {
@@ -201,7 +204,7 @@ func (a action) fill(f substitution) (statements []Statement, presentsToken bool
 	return statements, presentsToken
 }
 
-// into replaces the placeholders in text by their encoded values.
+// into replaces {token}, {resource} and {value} in text by their values, each passed through encode.
 func (f substitution) into(text string, encode func(string) string) string {
 	return strings.NewReplacer("{token}", encode(f.token), "{resource}", encode(f.resource),
 		"{value}", encode(f.value), "{value:number}", encode(f.value)).Replace(text)

@@ -30,7 +30,7 @@ type Report struct {
 	Holds bool `json:"holds"`
 }
 
-// Used is a lease that the check acquired.
+// Used is a lease that the conformance check acquired.
 type Used struct {
 	Resource string      `json:"resource"`
 	Token    lease.Token `json:"token"`
@@ -61,7 +61,7 @@ var promises = map[fence.Level]string{
 	fence.LevelCooperative:     "Late writes are rejected only for writers that use the guard",
 }
 
-// WriteText writes the report as text, with a line for a signature.
+// WriteText writes the report as text, with a line on which a person can sign it.
 func (r Report) WriteText(w io.Writer) {
 	fmt.Fprintf(w, "Conformance of a guard against late writers\n\n")
 	if promise, ok := promises[r.Level]; ok && r.Holds {
@@ -73,7 +73,7 @@ func (r Report) WriteText(w io.Writer) {
   after a restore of the target, before any write:     highwater fence raise %s --from-authority
   after a restore of the authority:                    highwater floor --at-least $(highwater fence floor %[2]s)
 
-`, promise, "'"+strings.ReplaceAll(r.Target, "'", `'\''`)+"'") // for the shell: a URL may have ? and &
+`, promise, "'"+strings.ReplaceAll(r.Target, "'", `'\''`)+"'") // quoted for the shell, as a URL may have ? and &
 	} else {
 		fmt.Fprintf(w, "Rejection of late writes was NOT confirmed.\n\n")
 	}
@@ -107,7 +107,8 @@ func (r Report) WriteText(w io.Writer) {
 	table.Flush()
 
 	list(w, "Findings and exemptions", r.Findings, func(f fence.Finding) string {
-		if f.Effect != fence.Note { // omit a prefix such as "warning: ", because the printed effect says as much
+		// Omit the finding's prefix, such as "warning: ". The report prints the finding's effect in its place.
+		if f.Effect != fence.Note {
 			f.Text = strings.TrimPrefix(f.Text, string(f.Kind)+": ")
 		}
 		return fmt.Sprintf("%s: %s: %s", f.Effect, f.Subject, f.Text)

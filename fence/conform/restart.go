@@ -25,8 +25,8 @@ func (r *run) sealAndRestart() {
 		r.skip("a restart of the store (9): name a command with --restart")
 		return
 	}
-	// Write, and seal if the target can, just before the restart. A store can lose a mark that was raised in either
-	// way.
+	// Raise the mark just before the restart, by a write and, if the target can, by a seal. A store may keep a mark
+	// that was raised in one of these ways, and lose a mark that was raised in the other.
 	r.expectWrite(caseLargerToken, path, "B writes, right before the restart", b)
 	lateName, late, currentName, current := "A", a, "B", b
 	if sealErr == nil {

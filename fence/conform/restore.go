@@ -24,7 +24,7 @@ func (r *run) saveOriginal() error {
 	case len(r.original) > maxUserValue, !utf8.ValidString(r.original), strings.Contains(r.original, "\x00"):
 		return lease.BadRequest("--resource", "the value of %s must be text of at most %d bytes", r.Resource, maxUserValue)
 	}
-	// If this process is killed, someone has to restore the value by hand.
+	// Show the original value, so that the user can restore it by hand if this process is killed.
 	r.Note(fmt.Sprintf("The value of %s is %q.", r.Resource, r.original))
 	return nil
 }
@@ -34,7 +34,9 @@ func (r *run) saveOriginal() error {
 func (r *run) rehearseRestore() {
 	token := r.acquire(r.Resource, "A")
 	if r.mark(r.Resource).Number >= token.Number || r.err != nil {
-		return // the run has failed, or the mark is above the cluster's tokens, which everyPath reports
+		// Stop if the run has failed, or if the guard would reject the token because the mark is already as high. The
+		// method everyPath reports such a mark later.
+		return
 	}
 	// A proxy that has just started delays new tokens. Wait that out with a seal, which retries: a write through the
 	// user's command would report the delay as a rejection.
@@ -55,8 +57,8 @@ func (r *run) rehearseRestore() {
 	r.err = hint.With(fmt.Errorf("no path writes the value of %s", r.Resource), rule)
 }
 
-// writeOriginal writes the user's value on a path, and returns what is read back. It first tries without a final
-// newline, which the read command may have added.
+// writeOriginal writes the original value of the user's resource through one write path, and returns what is read back.
+// It first tries without a final newline, which the read command may have added.
 func (r *run) writeOriginal(path string, token fence.Token) (now string, err error) {
 	for _, value := range slices.Compact([]string{strings.TrimSuffix(r.original, "\n"), r.original}) {
 		err = r.retry(r.ctx, func() error {
@@ -73,7 +75,8 @@ func (r *run) writeOriginal(path string, token fence.Token) (now string, err err
 	return now, err
 }
 
-// noteAccess records which account a user's path has just written as.
+// noteAccess looks up which account has just written through one of the user's write paths, and lists that path as
+// tried in the account's entries of the report.
 func (r *run) noteAccess(path string) {
 	w, ok := r.target.(Witness)
 	if !ok || !r.Owners || r.err != nil {
@@ -88,7 +91,8 @@ func (r *run) noteAccess(path string) {
 	}
 }
 
-// restore writes the user's value back on the first path that works, even after the run failed or was interrupted.
+// restore writes the original value back to the user's resource, through the first write path that works. It does so
+// even after the run failed or was interrupted.
 func (r *run) restore() (err error) {
 	r.ctx, r.err = context.WithoutCancel(r.ctx), nil
 	if now, err := r.target.Read(r.ctx, r.Resource); err == nil && equal(now, r.original) {

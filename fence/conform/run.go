@@ -12,7 +12,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Leases is the authority that issues the check's tokens.
+// Leases is the cluster from which the conformance check gets its tokens.
 type Leases interface {
 	// Acquire acquires a resource's lease for a holder, ending the lease that it acquired there before. The new lease
 	// lasts until the next call for that resource, or the end of the run.
@@ -23,11 +23,12 @@ type Leases interface {
 type Options struct {
 	// Target and Authority name the store and the cluster in the report.
 	Target, Authority string
-	// Resource is the resource to write to. Unless Owners is set, the check also uses names below it.
+	// Resource is the resource to write to. Unless Owners is set, the run also writes to names that begin with Resource
+	// and a slash.
 	Resource string
-	// Owners means that the resource holds the user's data, not scratch data. The check then writes to no other
-	// resource, presents no valid token that the authority has not issued for it, and restores its value however the
-	// run ends.
+	// Owners means that Resource holds the user's real data, not scratch data. The run then writes to no other
+	// resource, and restores the original value however it ends. It also makes up no token in the valid range, which
+	// could raise the resource's mark above the cluster's tokens.
 	Owners bool
 	// Restart restarts the store. If it is nil, the cases that need a restart are skipped.
 	Restart func(ctx context.Context) error
@@ -50,7 +51,7 @@ const (
 	races = 6
 	// restartTimeout limits how long a store may take to respond after its restart.
 	restartTimeout = 2 * time.Minute
-	// restoreTimeout limits each attempt to restore the user's value.
+	// restoreTimeout limits each attempt to write the original value back to the user's resource after a run.
 	restoreTimeout = 30 * time.Second
 	// maxUserValue is the largest value, in bytes, that every kind of write path can restore.
 	maxUserValue = 64 << 10
@@ -97,7 +98,7 @@ type run struct {
 	lastValue   int               // the last value written
 	lastToken   fence.Token       // the last token acquired
 	observed    map[string]string // each resource's value when it was last read
-	original    string            // the user's value before the run
+	original    string            // the value that the user's resource had before the run
 	blockedTime time.Duration     // how long a writer must take to count as blocked by an open write
 }
 
@@ -160,7 +161,8 @@ func (r *run) attempt(do func() error) error {
 	return do()
 }
 
-// acquirePair acquires a resource's lease for A and then for B.
+// acquirePair acquires a resource's lease for holder A and then for holder B, which ends A's lease. It returns both
+// tokens.
 func (r *run) acquirePair(resource, path string) (a, b fence.Token) {
 	return r.acquirePairAround(resource, path, func(fence.Token) {})
 }
@@ -187,7 +189,8 @@ func (r *run) sealWhileLive(token fence.Token) {
 	}
 }
 
-// acquirePairAround is acquirePair, and calls between while A holds the lease.
+// acquirePairAround acquires a resource's lease for holder A, calls between with A's token, and then acquires the lease
+// for holder B. It adds to the report whether both tokens rise above the mark.
 func (r *run) acquirePairAround(resource, path string, between func(a fence.Token)) (a, b fence.Token) {
 	mark := r.mark(resource)
 	if a = r.acquire(resource, "A"); a.Number == mark.Number && mark.Holder == "" {

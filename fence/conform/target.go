@@ -17,17 +17,17 @@ import (
 	"github.com/highwater/highwater/fence"
 )
 
-// ProbeResource is the resource for the check's scratch data, and the prefix of the other names that the check uses.
-// These names are reserved: unlike any other marks, their marks are removed after a run.
+// ProbeResource is the resource for the conformance check's scratch data, and the prefix of the other names that it
+// uses. These names are reserved: unlike any other marks, their marks are removed after a run.
 const ProbeResource = "fence-verify"
 
-// IsProbe reports whether a resource is reserved for the check.
+// IsProbe reports whether a resource name is reserved for the conformance check's scratch data.
 func IsProbe(resource string) bool {
 	return resource == ProbeResource || strings.HasPrefix(resource, ProbeResource+"/")
 }
 
-// Target is a guarded store, as the check sees it. Each guard's package has a Target, called Prober, that writes to
-// scratch data and removes the data in Close. [OwnersPaths] makes a Target from the user's write paths.
+// Target is a guarded store, as the conformance check sees it. Each guard's package has a Target, called Prober, that
+// writes to scratch data and removes the data in Close. [OwnersPaths] makes a Target from the user's write paths.
 //
 // The check calls one method at a time, except that two calls of Write can overlap.
 type Target interface {
@@ -45,7 +45,8 @@ type Target interface {
 	Read(ctx context.Context, resource string) (string, error)
 	// Mark returns a resource's mark.
 	Mark(ctx context.Context, resource string) (fence.Mark, error)
-	// Close removes the scratch data and the marks of reserved names, and closes the connections.
+	// Close removes the scratch data and the marks of the resources that [IsProbe] matches. It then closes the
+	// connections.
 	Close() error
 }
 
@@ -132,7 +133,8 @@ type About struct {
 	// Cooperative is set for a SQL database with a cooperative guard. Outside its guarded tables, if it has any, a write
 	// is accepted without a token of its resource.
 	Cooperative bool `json:"cooperative,omitzero"`
-	// ConfirmsTokens is set for a guard that asks the cluster, and so rejects the first use of a lease that has ended.
+	// ConfirmsTokens is set for a guard that asks the cluster whether a token holds its lease. Such a guard rejects a
+	// token that is first presented after its lease has ended, even if it is above the mark.
 	ConfirmsTokens bool `json:"confirms_tokens,omitzero"`
 }
 
@@ -141,7 +143,7 @@ type Access struct {
 	Who  string `json:"who"`  // a role, user or trigger
 	What string `json:"what"` // a table or setting
 	May  string `json:"may"`  // Who's permissions on What
-	// Tried lists the user's paths that wrote as Who. Run sets it.
+	// Tried lists the write paths from --paths that were seen to write with the account Who. Run sets it.
 	Tried string `json:"tried,omitempty"`
 }
 

@@ -65,12 +65,12 @@ func (p *Proxy) confirm(ctx context.Context, t fence.Token) error {
 	return nil
 }
 
-// recheckDelay is the pause between checks of a cluster that has not responded since the start.
+// recheckDelay is the pause between a new proxy's attempts to read leases from the cluster, until one succeeds.
 const recheckDelay = 10 * time.Second
 
-// checkAuthority tries to read leases from the cluster after the start, so that wrong credentials are logged before the
-// first write. It repeats a failed attempt, because the cluster may start later, or learn the API key later. It logs
-// each change of the result.
+// checkAuthority tries to read leases from the cluster when the proxy starts, so that wrong credentials are logged
+// before the first write. It repeats a failed attempt, because the cluster may start later, or learn the API key later.
+// It logs each change of the result.
 func (p *Proxy) checkAuthority(ctx context.Context) {
 	for logged := ""; ; {
 		err := p.readExamples(ctx)

@@ -38,7 +38,7 @@ type detachedBody struct {
 	open    context.Context
 	close   context.CancelCauseFunc
 	conn    atomic.Pointer[patientConn] // the connection to the service; nil if Config.Transport is set
-	watched *patientConn                // the value of conn for which Read has arranged to close this body
+	watched *patientConn                // the last connection whose end Read has arranged to close this body
 }
 
 func newDetachedBody(source io.Reader) *detachedBody {
@@ -103,8 +103,8 @@ func (b *detachedBody) resume(ownTransport bool) (int, error) {
 // reads is the coroutine that reads the client's body: it yields the result of each read of b.source. If b is closed
 // while such a read is blocked, another goroutine calls yield instead, so that b.Read can return.
 func (b *detachedBody) reads(yield func(int, error) bool) {
-	// owed is set while b.Read waits for a result. This goroutine and the callback below race to clear it, and the
-	// winner calls yield.
+	// owed is set while b.Read waits for a result. The coroutine clears it when its read returns, and another goroutine
+	// clears it when b is closed. Whichever does so first calls yield.
 	var owed atomic.Bool
 	gaveUp := make(chan struct{})
 	context.AfterFunc(b.open, func() {
@@ -121,7 +121,8 @@ func (b *detachedBody) reads(yield func(int, error) bool) {
 			n, err = b.source.Read(b.buffer)
 		}
 		if !owed.Swap(false) {
-			<-gaveUp // the callback above is calling yield; an iterator must not return before that call does
+			// b was closed, and another goroutine is calling yield. An iterator must not return before that call does.
+			<-gaveUp
 			return
 		}
 		if !yield(n, err) {

@@ -55,7 +55,8 @@ func adoptCredentials(r *http.Request) error {
 	if _, err := singleHeader(r.Header, credentialsHeader); err != nil {
 		return err
 	}
-	if _, err := lease.ParseToken(credentialsHeader, password); err != nil { // never quote what may be a real password
+	// Replace the parser's error, which would quote the value. That value may be a real password.
+	if _, err := lease.ParseToken(credentialsHeader, password); err != nil {
 		return lease.BadRequest(credentialsHeader, "the password of the user %s must be the lease's token: "+
 			"an integer from 1 to %d, without leading zeros", proxyuser.Plain, lease.MaxToken)
 	}

@@ -83,8 +83,8 @@ func checkLength(w http.ResponseWriter, r *http.Request) error {
 		return nil
 	}
 	switch r.Method {
-	case http.MethodPost, http.MethodPut, http.MethodPatch: // other methods define no meaning for a body
-		w.Header().Set("Connection", "close") // or the unread body would be parsed as the next request
+	case http.MethodPost, http.MethodPut, http.MethodPatch: // only these methods are expected to have a body
+		w.Header().Set("Connection", "close") // keeps the unread body from being parsed as the next request
 		return lease.BadRequest("Content-Length", "is required with HTTP/1.0")
 	}
 	return nil
@@ -132,7 +132,7 @@ func checkHeaders(r *http.Request, protected ...string) error {
 		if text, err := url.QueryUnescape(name); err == nil {
 			name = text
 		}
-		// PHP truncates a name at a NUL, and replaces dots and spaces with _.
+		// Compare the name as PHP would see it. PHP truncates a name at a NUL, and replaces dots and spaces with _.
 		seen, _, _ := strings.Cut(strings.TrimSpace(name), "\x00")
 		seen = strings.ToLower(strings.NewReplacer(".", "_", " ", "_").Replace(seen))
 		if slices.Contains(overrideParameters, seen) {

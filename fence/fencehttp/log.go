@@ -20,7 +20,8 @@ const (
 	maxLogged = 400
 )
 
-// boundedLog logs what can happen with every request or connection.
+// boundedLog logs events that can occur with every request or connection. It limits the rate of lines for each kind of
+// event, so that clients cannot flood the log.
 type boundedLog struct {
 	logger hclog.Logger
 	mu     sync.Mutex
@@ -43,7 +44,8 @@ func (l *boundedLog) error(message string, fields ...any) {
 	l.add(message, hclog.Error, message, fields)
 }
 
-// add logs a line, unless its kind has used up its lines. fields are key-value pairs.
+// add logs a line, unless the rate limit for its kind has been reached. kind is the message, or a rejection's error
+// code. fields are key-value pairs.
 func (l *boundedLog) add(kind string, level hclog.Level, message string, fields []any) {
 	omitted, ok := l.takeLine(kind)
 	if !ok {
@@ -55,7 +57,8 @@ func (l *boundedLog) add(kind string, level hclog.Level, message string, fields 
 	l.logger.Log(level, message, fields...)
 }
 
-// takeLine reports whether a line may be logged, and how many lines were omitted since the kind's previous line.
+// takeLine reports whether the rate limit allows another line of the given kind. It also returns how many lines of that
+// kind were omitted since the last one was logged.
 func (l *boundedLog) takeLine(kind string) (omitted int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

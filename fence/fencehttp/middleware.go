@@ -41,7 +41,7 @@ func middlewareToken(w http.ResponseWriter, r *http.Request, resource func(*http
 	}
 	name, read := resource(r), rules.IsRead(r.Method)
 	switch err := lease.CheckName("resource", name); {
-	case err != nil && read: // no lease can have this name
+	case err != nil && read: // a read of a name that no lease can have passes without a token
 		return fence.Token{}, nil
 	case name == "":
 		return fence.Token{}, &lease.Error{Code: lease.CodeNoRule, Detail: "this write maps to no resource"}

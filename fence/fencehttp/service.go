@@ -36,7 +36,7 @@ const suspiciousStreak = 5
 // denies every write still serves reads.
 type responses struct {
 	classes [len(classLabels)]atomic.Uint64
-	streak  atomic.Int64 // the number of consecutive failures
+	streak  atomic.Int64 // how many requests in a row got a 5xx, were denied, or got no response
 }
 
 func (r *responses) byClass() map[string]uint64 {

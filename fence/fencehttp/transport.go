@@ -86,7 +86,7 @@ func selectToken(r *http.Request) (fence.Token, error) {
 	return tokens[0], nil
 }
 
-// maxProblem is how many bytes of a response are read in search of a problem.
+// maxProblem is how many bytes of an error response are read to parse it as an RFC 9457 problem.
 const maxProblem = 64 << 10
 
 // rejection returns the error for a guard's rejection of token. For any other response it returns nil, and the body
@@ -124,8 +124,8 @@ func rejection(resp *http.Response, token fence.Token) error {
 	return err
 }
 
-// readProblem returns the problem in a response, or nil, and the original body for closing. resp.Body can still be read
-// from the start.
+// readProblem returns the error in a response whose body is an RFC 9457 problem, or nil for any other response. It also
+// returns the original body, for closing. resp.Body can still be read from the start.
 func readProblem(resp *http.Response) (*lease.Error, io.Closer) {
 	body := resp.Body
 	if kind, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type")); kind != wire.ProblemType {
@@ -136,7 +136,7 @@ func readProblem(resp *http.Response) (*lease.Error, io.Closer) {
 	if err != nil || json.Unmarshal(text, &p) != nil {
 		return nil, body
 	}
-	p.Status = resp.StatusCode // in case the body disagrees
+	p.Status = resp.StatusCode // the HTTP status overrides the status in the body
 	return p.ToError(), body
 }
 

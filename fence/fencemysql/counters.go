@@ -3,21 +3,22 @@ package fencemysql
 // MariaDB does not say how a transaction ended, but each session counts its statements by kind. This file has the SQL
 // that compares those counters before and after the caller's function (the block).
 //
-// Every block pays for the reading before it, whose cost grows with the number of counters, so that reading covers only
-// five. It needs just the sum of the over 50 counters of statements that commit, and takes that from the guard, which
-// has computed it when the token was presented: see fence.current_transaction in fence/mysql/sql/claims.sql. All
-// counters are read only after a block whose transaction has ended.
+// Reading counters costs time for each counter, so only five are read before every block. Over 50 other counters belong
+// to statements that commit, and only their sum is needed. That sum is taken from the guard, which has computed it when
+// the token was presented: see fence.current_transaction in fence/mysql/sql/claims.sql. The full set of counters is
+// read only if the transaction has ended inside the block.
 const (
-	// namedCounters are the session's statement counters whose individual values are needed, and not only their sum.
+	// namedCounters are the five session counters that are read one by one before the caller's function runs.
 	// namedColumns selects three of them from SESSION_STATUS as columns.
 	namedCounters = "'Handler_rollback', 'Com_rollback', 'Com_begin', 'Com_set_option', 'Com_unlock_tables'"
 	namedColumns  = "SUM(IF(Variable_name = 'Handler_rollback', Variable_value, 0)) undone, " +
 		"SUM(IF(Variable_name = 'Com_rollback', Variable_value, 0)) rollbacks, " +
 		"SUM(IF(Variable_name = 'Com_begin', Variable_value, 0)) begins"
 
-	// saveCounters copies namedCounters and @fence_claims, which begins with the guard's number for this transaction,
-	// into session variables. It must directly follow the presentation of the tokens. It avoids SET, which the guard
-	// can take for the end of the transaction. It builds one JSON object, which costs the server less than selecting
+	// saveCounters copies namedCounters into the session variable @fence_counters. It also copies @fence_claims, which
+	// begins with the guard's number for this transaction, into @fence_start. It must directly follow the presentation
+	// of the tokens, so that the counters still match that number. It avoids SET, which the guard takes for the end of
+	// the transaction if autocommit is off. It builds one JSON object, which costs the server less than selecting
 	// namedColumns.
 	saveCounters = "SELECT JSON_OBJECTAGG(Variable_name, Variable_value), @fence_claims " +
 		"INTO @fence_counters, @fence_start " +
@@ -40,8 +41,8 @@ const (
 		"IF(saved.guard MOD 2, 0, saved.sets + saved.undone))"
 
 	// isCommitCounter matches the counters of the statements that the guard assumes to commit a transaction. Their sum
-	// is compared with savedCommits, which comes from the guard, so it must omit the same counters as
-	// fence.current_transaction does.
+	// is compared with savedCommits, which is derived from the guard's own sum. So it must omit exactly the counters
+	// that fence.current_transaction omits, and namedCounters, which savedCommits leaves out.
 	isCommitCounter = "LEFT(Variable_name, 4) = 'Com_' AND LEFT(Variable_name, 9) NOT IN ('Com_show_', 'Com_stmt_') " +
 		"AND Variable_name NOT IN (" + namedCounters + ", " + harmlessCounters + ")"
 	harmlessCounters = `'Com_admin_commands', 'Com_call_procedure', 'Com_change_db', 'Com_checksum', 'Com_compound_sql',

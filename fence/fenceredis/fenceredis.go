@@ -143,7 +143,7 @@ func Seal(ctx context.Context, db DB) error {
 			return Translate(db.FCall(ctx, "fence_enter", []string{MarkKey(t.Resource)}, token, t.Holder).Err())
 		}
 		switch db.(type) {
-		case *redis.Conn, *redis.Tx: // not safe for concurrent use
+		case *redis.Conn, *redis.Tx: // not safe for concurrent use, so the call must not continue in the background
 			return enter()
 		}
 		return cancel.Abandon(ctx, enter)

@@ -41,7 +41,8 @@ type guard struct {
 	// Least is the minimum mark, which applies to every resource.
 	Least lease.Token `json:"least"`
 	// Lost means that mark files were lost. A loss is normally detected by comparing the content's age with the age of
-	// this file. A reset rewrites this file, so it saves the result here first. Raising all marks clears Lost.
+	// guardFile. A reset rewrites guardFile, which hides the loss, so it first stores the result in Lost. Raising all
+	// marks clears Lost.
 	Lost bool `json:"lost,omitempty"`
 }
 
@@ -53,7 +54,7 @@ const DefaultLockTimeout = 3 * time.Second
 
 // Open opens a directory that [Install] has prepared.
 func Open(dir string) (*Dir, error) {
-	path, err := filepath.Abs(dir) // the working directory may change
+	path, err := filepath.Abs(dir) // absolute, in case the working directory changes
 	if err != nil {
 		return nil, err
 	}

@@ -78,7 +78,8 @@ func writeTemp(dir *os.Root, temp string, fill func(*os.File) error, publish fun
 func replace(dir, name string, content io.Reader) error {
 	return change(dir, func(root *os.Root) error {
 		temp := tempPrefix + name
-		// A file that a crash left behind must not be reused: a backup may have a hard link to it.
+		// Remove a temporary file that a crash has left behind, instead of overwriting it: a backup may have a hard
+		// link to it.
 		if err := ignoreMissing(root.Remove(temp)); err != nil {
 			return err
 		}

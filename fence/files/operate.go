@@ -27,7 +27,7 @@ import (
 // Install prepares a directory, creating it if necessary. It is idempotent. It rejects a directory that other users
 // can write to, and an unsupported file system. If it fails, it removes the directories that it created.
 func Install(dir string) error {
-	var missing []string // children before parents
+	var missing []string // the directories to remove after a failure, children before parents
 	for _, name := range []string{dataDir, markDir, lockDir} {
 		for path := filepath.Join(dir, name); path != filepath.Dir(path); path = filepath.Dir(path) {
 			if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
@@ -187,7 +187,7 @@ func inspect(dir string) ([]fence.Finding, error) {
 	for _, name := range []string{dataDir, markDir, lockDir} {
 		inside, err := os.Stat(filepath.Join(dir, name))
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // not installed yet
+			continue // the subdirectory does not exist before Install
 		}
 		if err != nil {
 			return nil, err
@@ -275,7 +275,8 @@ func (d *Dir) raiseAll(ctx context.Context, to lease.Token) (raised int64, err e
 	}
 	defer unlock()
 	g, err := d.guard()
-	// A missing guardFile is recreated below, because the lock directory shows that there was a guard.
+	// Tolerate a missing guardFile, which this raise recreates. The directory of lock files still exists, which shows
+	// that there was a guard.
 	if err != nil && !errors.Is(err, ErrNotInstalled) {
 		return 0, err
 	}
@@ -301,7 +302,7 @@ func (d *Dir) raiseAll(ctx context.Context, to lease.Token) (raised int64, err e
 	// Wait for the writers that were admitted before the raise.
 	locks, err := os.ReadDir(filepath.Join(d.path, lockDir))
 	for _, l := range locks {
-		if strings.HasPrefix(l.Name(), ".") { // guardLock, or a temporary file
+		if strings.HasPrefix(l.Name(), ".") { // not a resource's lock, but guardLock or a temporary file
 			continue
 		}
 		unlock, err := d.lock(ctx, l.Name())

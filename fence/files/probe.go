@@ -18,7 +18,7 @@ import (
 // Prober is the conform.Target for a guarded directory. Close removes the files that it wrote.
 type Prober struct {
 	dir     *Dir
-	written sync.Map // the names of resources, as keys
+	written sync.Map // has a key for each resource that was written, for Close
 }
 
 // Probe opens a guarded directory for the conformance check.

@@ -78,7 +78,7 @@ func (d *Dir) lower(ctx context.Context, m fence.NamedMark, to lease.Token) (boo
 	return true, d.setMark(m.Resource, fence.Mark{Number: int64(to)})
 }
 
-// resets returns all records, oldest first.
+// resets returns the records of all resets of marks, oldest first.
 func (d *Dir) resets() (all []fence.ResetRecord, err error) {
 	err = getJSON(filepath.Join(d.path, resetsFile), &all)
 	return all, ignoreMissing(err)

@@ -39,7 +39,7 @@ func unquoteAccount(grantee string) string {
 	name, host, _ := strings.Cut(grantee, "'@'")
 	name, host = strings.TrimPrefix(name, "'"), strings.TrimSuffix(host, "'")
 	if host == "" {
-		return name // a role
+		return name // a role has no host
 	}
 	return name + "@" + host
 }

@@ -92,7 +92,7 @@ func blockers(ctx context.Context, conn *sql.Conn) (all []fence.Blocker, err err
 		  JOIN performance_schema.data_locks l ON l.ENGINE_LOCK_ID = w.REQUESTING_ENGINE_LOCK_ID
 		  JOIN information_schema.INNODB_TRX t ON t.trx_id = w.BLOCKING_ENGINE_TRANSACTION_ID
 		 WHERE l.OBJECT_SCHEMA = 'fence' AND t.trx_state <> 'LOCK WAIT' */`))
-	if ignore(err, 1142) != nil { // MySQL needs SELECT on performance_schema
+	if ignore(err, 1142) != nil { // do without this result if MySQL denies SELECT on performance_schema
 		return nil, err
 	}
 	off, err := noEvictTables(ctx, conn)
@@ -125,7 +125,7 @@ const committingSQL = "(STATE LIKE '%semi-sync%' OR STATE LIKE '%commit%' OR TRI
 // would do harm; see fence.evict.
 const endCommitting = "(do not end it: it is committing, and may be waiting for a replica)"
 
-// longTransactions lists the transactions that hold locks and have outlasted the grace period.
+// longTransactions lists the transactions that hold locks, and are old enough to be evicted (graceSeconds).
 func longTransactions(ctx context.Context, conn *sql.Conn) (all []fence.Blocker, err error) {
 	// InnoDB gives trx_started in the system's time zone.
 	if err := run(ctx, conn, "SET SESSION time_zone = 'SYSTEM'"); err != nil {

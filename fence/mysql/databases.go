@@ -174,5 +174,5 @@ func leadingLiteral(expression string) string {
 	if !strings.HasPrefix(rest, "'") || quoted(rest) < 0 {
 		return ""
 	}
-	return rest[1 : 1+strings.IndexAny(rest[1:], `'\`)] // up to the first escape
+	return rest[1 : 1+strings.IndexAny(rest[1:], `'\`)] // the literal's text, up to its first quote or backslash
 }

@@ -74,7 +74,7 @@ func dropUnusedMaintainers(ctx context.Context, conn *sql.Conn) error {
 
 // storeExemptions returns the SQL that records the exemptions of a table in the current database.
 func (g guarded) storeExemptions() string {
-	text, _ := json.Marshal(g.Exemptions) // strings and a bool cannot fail
+	text, _ := json.Marshal(g.Exemptions) // cannot fail: the value has only strings and a bool
 	listed := "''"
 	for _, column := range g.Columns {
 		listed += ", HEX(LOWER(" + literal(column) + "))"
@@ -100,7 +100,7 @@ func (g *guarded) loadExemptions(ctx context.Context, q sqlrows.Querier) error {
 	rows, err := sqlrows.Texts(ctx, q, "SELECT exemptions FROM fence.exemptions WHERE table_schema = ? AND table_name = ?",
 		g.schema, g.name)
 	if len(rows) == 0 {
-		return ignore(err, errNoTable) // version 1 has no exemptions
+		return ignore(err, errNoTable) // version 1 of the guard has no table fence.exemptions
 	}
 	return json.Unmarshal([]byte(rows[0]), &g.Exemptions)
 }
@@ -113,5 +113,5 @@ func recentMaintenance(ctx context.Context, q sqlrows.Querier) (all []Maintenanc
 		return []any{&m.Role, (*sqlrows.UnixMicro)(&m.At), &m.Reason}
 	}, `SELECT role, CAST(UNIX_TIMESTAMP(MIN(at)) * 1000000 AS SIGNED), reason
 		FROM fence.maintenance_log GROUP BY id, role, reason ORDER BY 2 DESC LIMIT 20`)
-	return all, ignore(err, errNoTable) // version 1 has no log
+	return all, ignore(err, errNoTable) // version 1 of the guard has no maintenance log
 }

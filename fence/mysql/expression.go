@@ -98,7 +98,8 @@ func bind(expression, row string) (bound string, columns []string, err error) {
 			word := strings.ToUpper(rest[:n])
 			next := strings.TrimLeft(rest[n:], " \t\r\n")
 			text := strings.HasPrefix(next, "'") || strings.HasPrefix(next, `"`)
-			literal := text && (c == '_' || n == 1 || word == "DATE" || word == "TIMESTAMP") // _utf8mb4'…', x'…', DATE '…'
+			// The word is the prefix of a literal, and no column, in _utf8mb4'…', x'…' and DATE '…'.
+			literal := text && (c == '_' || n == 1 || word == "DATE" || word == "TIMESTAMP")
 			call := strings.HasPrefix(next, "(")
 			if call && word == "DEFAULT" {
 				return refuse("must not contain DEFAULT(), which crashes MariaDB in a trigger")

@@ -30,7 +30,7 @@ type Prober struct {
 	database string // the user's database, if the configuration names one
 }
 
-// core provides the methods that all SQL databases share.
+// core provides the Prober's methods that are the same for all SQL databases.
 type core = sqlprobe.Core
 
 // Probe connects to a server that has a guard, as an administrator. The Prober's writes fail with [fence.ErrBusy] while
@@ -173,7 +173,8 @@ func (p *Prober) drop(ctx context.Context, conn *sql.Conn) error {
 	if err := errors.Join(probed.unguard(ctx, conn), dropExempt(ctx, conn)); err != nil {
 		return explain(err)
 	}
-	// Delete by key: a DELETE that scans all marks would wait for every writer, and block them.
+	// List the scratch resources' marks first, and then delete each by its key. A DELETE that scans all marks would
+	// wait for every writer, and block them.
 	marks, err := sqlrows.Texts(ctx, conn, "SELECT resource FROM fence.high_water "+
 		"WHERE resource = 'fence-verify' OR LEFT(resource, 13) = 'fence-verify/'")
 	if err != nil {
@@ -224,7 +225,8 @@ func (p *Prober) Query(ctx context.Context, statement conform.Statement) (string
 
 // begin implements [sqlprobe.Driver].
 func (p *Prober) begin(ctx context.Context, _ string, tokens []fence.Token) (sqlprobe.Tx, error) {
-	tx, err := p.db.BeginTx(context.WithoutCancel(ctx), nil) // the transaction can outlive the call
+	// Ignore the cancellation of ctx, because the transaction can stay open after this call has returned.
+	tx, err := p.db.BeginTx(context.WithoutCancel(ctx), nil)
 	if err != nil {
 		return nil, err
 	}
@@ -264,7 +266,7 @@ func (p *Prober) RaisedBy(ctx context.Context, resource string) (who string, wro
 	return strings.Join(names, ""), nil, explain(err)
 }
 
-// Close drops the scratch database and the marks of the check's resources.
+// Close drops the scratch database, and the marks of the resources that are reserved for the conformance check.
 func (p *Prober) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*DefaultLockTimeout)
 	defer cancel()

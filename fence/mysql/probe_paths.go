@@ -60,7 +60,8 @@ func updateInScript(ctx context.Context, tx sqlprobe.Tx, resource, value string)
 	return 1, err
 }
 
-// loadPath returns a path that loads a file of one row, whose number is the last row's number plus step.
+// loadPath returns a write path that runs LOAD DATA with a file of one row. The row's column n is the resource's
+// highest n plus step.
 func loadPath(name, mode string, step int64) sqlprobe.Path {
 	write := func(ctx context.Context, tx sqlprobe.Tx, resource, value string) (int64, error) {
 		var n int64

@@ -63,8 +63,9 @@ type statement struct {
 	option, requirement string
 }
 
-// all returns the SQL to run for s: a DROP of the object that s creates, if any, and then s itself. A stand-in trigger
-// exists in between, so a guarded table has a full set of triggers wherever the sequence is interrupted.
+// all returns the SQL to run for s: a DROP of the object that s creates, if any, and then s itself. If s has a standIn,
+// that temporary trigger guards the table in between. The table thus has a full set of triggers wherever the sequence
+// is interrupted.
 func (s statement) all() []string {
 	switch {
 	case s.creates == nil:
@@ -156,7 +157,9 @@ func folded(text string) string { return strings.Join(strings.Fields(text), " ")
 // Trigger bodies come from SHOW CREATE TRIGGER, because information_schema rewrites literals, such as N'x' to 'x'.
 // Triggers whose table has been replaced by a view are skipped: showing one crashes MariaDB 10.11.
 func objects(ctx context.Context, q sqlrows.Querier, schema string) ([]object, error) {
-	dialect, err := dialectOf(ctx, q) // to resolve version comments, which some clients leave in the stored text
+	// The server's dialect is needed to resolve version comments, such as /*M! … */, which some clients leave in the
+	// stored text.
+	dialect, err := dialectOf(ctx, q)
 	if err != nil {
 		return nil, err
 	}

@@ -46,7 +46,7 @@ func onSession(ctx context.Context, db *sql.DB, lockTimeout time.Duration, do fu
 	return explain(do(conn))
 }
 
-// change is onSession for a command that writes.
+// change runs do on a dedicated connection, like onSession, for a command that writes. It refuses a read-only server.
 func change(ctx context.Context, db *sql.DB, lockTimeout time.Duration, do func(*sql.Conn) error) error {
 	return onSession(ctx, db, lockTimeout, func(conn *sql.Conn) error {
 		if err := writable(ctx, conn); err != nil {
@@ -112,7 +112,7 @@ const (
 	errKilled       = 1927
 )
 
-// ignore returns nil if err has one of the numbers.
+// ignore returns nil if err has one of the given server error numbers, and otherwise err.
 func ignore(err error, numbers ...uint16) error {
 	if slices.Contains(numbers, errorNumber(err)) {
 		return nil

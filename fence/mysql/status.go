@@ -25,7 +25,7 @@ type Reported struct {
 type State struct {
 	Inspection
 	Marks   int64       `json:"marks"`   // resources that have a mark
-	Highest lease.Token `json:"highest"` // see Floor
+	Highest lease.Token `json:"highest"` // the highest mark, including Least
 	Least   lease.Token `json:"least"`   // the minimum mark, for names that have none
 	// Reported counts the statements that enforcement would have rejected, for the tables in report mode.
 	Reported []Reported `json:"reported,omitempty"`

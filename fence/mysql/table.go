@@ -71,8 +71,9 @@ func (t table) entrySQL() string {
 
 func (t table) String() string { return t.schema + "." + t.name }
 
-// notAView follows a table's name in FROM. A view takes no index hint, so the server refuses (1176) a view that has
-// replaced the table. Its functions would otherwise run with the administrator's privileges.
+// notAView is an index hint that follows a table's name in FROM. A view takes no index hint, so the query fails (1176)
+// if a view has replaced the table. The functions that such a view calls would otherwise run with the administrator's
+// privileges.
 const notAView = " USE INDEX ()"
 
 // grantToOwner returns the statement that gives the guard's account its privileges on the table.
@@ -150,8 +151,8 @@ func unfitFor(operations []string) string {
 		"{deletes_guarded_rows}", deletes, "{server}", unfitServerCases).Replace(query)
 }
 
-// sessionDependentColumn describes a column of the expression whose text depends on session settings, or returns "".
-// Such a column would give one row several names.
+// sessionDependentColumn describes a column that the resource expression reads, and whose text depends on session
+// settings. It returns "" if there is none. Such a column would give one row several resource names.
 func sessionDependentColumn(ctx context.Context, q sqlrows.Querier, t table, resource string) (string, error) {
 	_, reads, err := bind(resource, "NEW")
 	if err != nil {

@@ -29,7 +29,7 @@ var errDropped = lost.Error(ErrNotInstalled, "tables of the schema fence were dr
 // whose objects belong to an untrusted role, because its code would run with the user's permissions; see trust.sql.
 const trustParameter = "fence.trust"
 
-// readCommitted overrides the database's default isolation level, so that transactions need no retries.
+// readCommitted overrides the database's default isolation level, so that transactions get no serialization failures.
 var readCommitted = pgx.TxOptions{IsoLevel: pgx.ReadCommitted}
 
 // Connect opens a connection for the functions of this package. Unlike a connection from [pgx.ConnectConfig], it works

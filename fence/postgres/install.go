@@ -43,7 +43,8 @@ func Install(ctx context.Context, conn *pgx.Conn, options InstallOptions) (Inspe
 	options.Keep = 0
 	lost, err := runInstaller(ctx, conn, "SET LOCAL fence.upgrades_alone = on;\n"+options.installSQL())
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Code == "TF000" {
-		// The upgrade must run in a transaction of its own; see upgrade_locks.sql.
+		// The guard needs an upgrade, and writers hold one of the two locks that it takes. Waiting for one lock while
+		// holding the other could deadlock, so upgrade in a separate transaction; see upgrade_locks.sql.
 		lost, err = upgradeThenInstall(ctx, conn, options)
 	}
 	if err != nil {
@@ -71,7 +72,7 @@ func Install(ctx context.Context, conn *pgx.Conn, options InstallOptions) (Inspe
 // losses lists the privileges that an installation has revoked, and the tables that it has left unguarded.
 type losses struct {
 	privileges []fence.Finding // a finding for each role that has lost a privilege; see revoked.sql
-	tables     []string        // the names of replaced tables, which are no longer guarded; see protect.sql
+	tables     []string        // the tables that lost their guard because another took their name; see protect.sql
 }
 
 // runInstaller runs a script in one transaction.
@@ -126,7 +127,8 @@ func confirm(ctx context.Context, conn *pgx.Conn, options InstallOptions) (Inspe
 	if err := conn.QueryRow(ctx, "select fence._name($1)", table).Scan(&report.Installed); err != nil {
 		return Inspection{}, err
 	}
-	// Samples are optional: the installer may be unable to read the table.
+	// Read the resource names of a few rows as samples. Ignore a failure, because the installer may be unable to read
+	// the table.
 	const sample = "select coalesce(%[2]s, '') from %[1]s fence_new limit 3"
 	report.Samples, _ = rowsOf(ctx, conn.Config(), report.Installed, sample, 10*time.Second)
 	return report, ctx.Err()

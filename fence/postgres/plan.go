@@ -76,7 +76,8 @@ func (o InstallOptions) installSQL() string {
 	if o.Cooperative {
 		return o.withSchema(o.tableSQL(), o.cooperativeSQL())
 	}
-	path := copySetting("search_path", "fence.saved_search_path") // the caller's search path resolves the table's name
+	// Switch back to the caller's search path, which is needed to resolve the table's name.
+	path := copySetting("search_path", "fence.saved_search_path")
 	return o.withSchema(o.tableSQL(), path+o.protectSQL()+";\n"+o.writersSQL())
 }
 

@@ -28,7 +28,7 @@ type Prober struct {
 	made   bool
 }
 
-// core provides the methods that all SQL databases share.
+// core provides the Prober's methods that are the same for all SQL databases.
 type core = sqlprobe.Core
 
 // Probe connects to a database that has a guard. The Prober's writes require the permissions of [Install], and fail
@@ -323,7 +323,7 @@ func (p *Prober) read(ctx context.Context, do func(pgx.Tx) error) error {
 	return read(ctx, conn, do)
 }
 
-// Close drops the scratch tables, and the marks of the check's reserved names.
+// Close drops the scratch tables, and the marks of the resources that are reserved for the conformance check.
 func (p *Prober) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()

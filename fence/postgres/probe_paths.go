@@ -15,7 +15,8 @@ const (
 	updateLast = "update fence_verify.probe set value = {v} where resource = {r} and n = (" + lastRow + ")"
 )
 
-// writePaths returns the paths for a server version, such as 150018, and a role.
+// writePaths returns the kinds of write that the conformance check tries. They depend on the server's version, such as
+// 150018, and on whether the role is a superuser.
 func writePaths(server int, superuser bool) []sqlprobe.Path {
 	paths := []sqlprobe.Path{
 		sqlprobe.SQL("insert", insertNext),
@@ -64,7 +65,8 @@ func updatePrepared(ctx context.Context, tx sqlprobe.Tx, resource, value string)
 	if _, err := conn.Prepare(ctx, "fence_verify", numbered(updateLast)); err != nil {
 		return 0, err
 	}
-	defer conn.Deallocate(ctx, "fence_verify") // behind a pooler, the session and its statement would outlive conn
+	// Deallocate the statement explicitly. Behind a pooler, the server's session outlives conn and would keep it.
+	defer conn.Deallocate(ctx, "fence_verify")
 	tag, err := conn.Exec(ctx, "fence_verify", resource, value)
 	return tag.RowsAffected(), err
 }

@@ -27,7 +27,7 @@ type Maintenance fence.MaintenanceRecord
 type State struct {
 	Inspection
 	Marks       int64         `json:"marks"`   // the number of resources that have a mark
-	Highest     lease.Token   `json:"highest"` // see Floor
+	Highest     lease.Token   `json:"highest"` // the highest mark, including Least
 	Least       lease.Token   `json:"least"`   // the lowest token accepted for a resource without a mark
 	Reported    []Reported    `json:"reported"`
 	Maintenance []Maintenance `json:"maintenance"` // the latest 20 entries, newest first

@@ -98,7 +98,7 @@ func (o InstallOptions) stored(ctx context.Context, conn *pgx.Conn) (s sqlguard.
 	return s, err
 }
 
-// tableOID is the table that the installation names, or null.
+// tableOID is SQL for the OID of the table that is being installed or uninstalled, or null.
 const tableOID = "nullif(current_setting('fence.table'), '')::oid"
 
 // preamble returns the SQL with which an installation begins, for use before reading the stored options. It sets the
@@ -107,7 +107,8 @@ func (o InstallOptions) preamble() string {
 	return "SET LOCAL " + lockTimeout(o.LockTimeout) + setTable(o.tableSQL()) + trust("", true)
 }
 
-// refusalSQL fails if the script would reset an option of o.Keep.
+// refusalSQL returns SQL that makes an installation script fail if an option in o.Keep is stored with a value other
+// than its default. The script would otherwise reset that option.
 func (o InstallOptions) refusalSQL() string {
 	queries := map[fence.Keep]string{
 		fence.KeepLockTimeout: fmt.Sprintf("SELECT FROM (%s) t WHERE timeout <> '%dms'",

@@ -19,7 +19,7 @@ import (
 // deployment is the servers that hold marks: one standalone server, or all primaries of a Redis Cluster.
 type deployment struct {
 	seed      *goredis.Client
-	keys      goredis.UniversalClient // sends each key to its server
+	keys      goredis.UniversalClient // routes each command to the server that has its key
 	nodes     []node
 	clustered bool
 	least     lease.Token // the highest minimum mark of any node
@@ -34,7 +34,8 @@ type node struct {
 
 func (n node) guarded() bool { return n.library != nil && !n.library.off }
 
-// discover fails unless it reaches every primary, because a result for some shards would be wrong.
+// discover finds the servers that hold marks, starting from the server of the client seed. It fails unless it reaches
+// every primary, because a result for only some shards would be wrong.
 func discover(ctx context.Context, seed *goredis.Client) (*deployment, error) {
 	s, err := readInfo(ctx, seed)
 	if err != nil {
@@ -145,7 +146,8 @@ func primaries(shards []goredis.ClusterShard, seed *goredis.Options) (addrs []st
 	return addrs, nil
 }
 
-// connect returns a client for another node, with the seed's credentials and timeouts.
+// connect returns a client for the cluster's node at addr. It copies the credentials and timeouts from seed, the
+// options of the user's client.
 func connect(seed *goredis.Options, addr string) *goredis.Client {
 	o := &goredis.Options{
 		Addr: addr, Protocol: seed.Protocol, MaxRetries: -1, TLSConfig: seed.TLSConfig.Clone(),
@@ -157,8 +159,8 @@ func connect(seed *goredis.Options, addr string) *goredis.Client {
 	if o.TLSConfig == nil {
 		o.Dialer = seed.Dialer
 	} else if net.ParseIP(host) == nil || net.ParseIP(o.TLSConfig.ServerName) != nil {
-		// Verify the certificate against the node's own host. The exception, excluded above, is a node that announces
-		// only an IP address while the seed was reached by name: that node is verified against the seed's name.
+		// Verify the certificate against the node's own host. The exception is a node that announces only an IP
+		// address, while the user's client (seed) connects by name. That node is verified against the name in seed.
 		o.TLSConfig.ServerName = host
 	}
 	return goredis.NewClient(o)
@@ -185,7 +187,8 @@ func (d *deployment) each(do func(node) error) error {
 	return nil
 }
 
-// change is each, but its error also lists the nodes that were already changed.
+// change calls do for every node, and stops at the first error. That error also lists the nodes that were already
+// changed.
 func (d *deployment) change(do func(node) error) error {
 	var done []string
 	return d.each(func(n node) error {

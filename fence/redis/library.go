@@ -21,7 +21,8 @@ import (
 //go:embed fence.lua
 var fenceLua string
 
-// releasedCode has the SHA-256 of each earlier fence.lua that still rejects late writes, and what it lacks.
+// releasedCode lists the earlier versions of fence.lua that still reject late writes. It maps the SHA-256 of each to a
+// description of that version's defect.
 var releasedCode = map[string]string{
 	"f28a89ce914c20fddf31fb107dc15a3f6a3f7d80d20a73309ff741cb22957902": "rounds integer replies of 2^53 and above",
 }
@@ -59,7 +60,7 @@ func (l *library) shortcoming() string {
 	return releasedCode[fmt.Sprintf("%x", sha256.Sum256([]byte(source)))]
 }
 
-// codeOff returns the source of a library that only stores the minimum mark.
+// codeOff returns the source of the library that replaces the guard after Uninstall. It only stores the minimum mark.
 func codeOff(least lease.Token) string {
 	return fmt.Sprintf("#!lua name=%s%d\n"+
 		"redis.register_function('fence_off', function() return redis.status_reply('%[2]d') end)\n", libraryPrefix, least)
@@ -107,8 +108,9 @@ func replace(ctx context.Context, rdb *goredis.Client, next func(old *library) (
 		if err != nil || code == "" || lib != nil && lib.code == code {
 			return err
 		}
-		// If another client has replaced the library meanwhile, both commands fail and the loop starts over. The old
-		// name no longer exists, and the other client's library already defines the same functions.
+		// Delete the old library and load the new one in one transaction. If another client has replaced the library
+		// meanwhile, both commands fail and the loop starts over. The deletion fails because the old name no longer
+		// exists, and the load because the other client's library already defines the same functions.
 		var commands []goredis.Cmder
 		commands, failed = rdb.TxPipelined(ctx, func(p goredis.Pipeliner) error {
 			if lib != nil {
@@ -121,7 +123,7 @@ func replace(ctx context.Context, rdb *goredis.Client, next func(old *library) (
 			return nil
 		}
 		for _, c := range commands {
-			if goredis.HasErrorPrefix(c.Err(), "NOPERM") { // EXEC itself says only EXECABORT
+			if goredis.HasErrorPrefix(c.Err(), "NOPERM") { // report the denial; EXEC says only EXECABORT
 				return c.Err()
 			}
 		}

@@ -20,13 +20,15 @@ import (
 // Neither loss is detected for a user whose ACL denies the key.
 const intactKey = "fence:intact"
 
-// witnessLibrary is the name of the witness library of the client's database.
+// witnessLibrary returns the name of an empty function library for the client's database. That library survives a flush
+// of the keys, and so shows that the database has had marks; see intactKey.
 func witnessLibrary(rdb *goredis.Client) string { return fmt.Sprint("fencedb", rdb.Options().DB) }
 
-// witnesses says which of the two signs of an earlier installation exist; see intactKey.
+// witnesses says which of two signs of an earlier installation exist: the key intactKey, and the empty function library
+// that witnessLibrary names. The guard uses them to detect a flush.
 type witnesses struct {
 	key, library bool
-	denied       bool // the key could not be read
+	denied       bool // intactKey could not be read
 }
 
 func (d *deployment) witnesses(ctx context.Context) (t witnesses, err error) {

@@ -48,7 +48,7 @@ func scan(ctx context.Context, rdb *goredis.Client, do func(mark) error) error {
 	}
 }
 
-// eachMark scans every node.
+// eachMark calls do for each mark on each node, possibly more than once.
 func (d *deployment) eachMark(ctx context.Context, do func(node, mark) error) error {
 	return d.each(func(n node) error { return scan(ctx, n.Client, func(m mark) error { return do(n, m) }) })
 }
@@ -70,7 +70,7 @@ func readMarks(ctx context.Context, rdb *goredis.Client, keys []string) ([]mark,
 	}
 	_, _ = pipe.Exec(ctx) // each command has its own error
 	for i := range marks {
-		// A key of another type is an error, not a missing mark.
+		// Fail if a mark's key has the wrong Redis type, instead of treating the mark as missing.
 		err := errors.Join(tokens[i].Err(), expiries[i].Err())
 		if err != nil && !errors.Is(err, goredis.Nil) {
 			return nil, fmt.Errorf("the mark %s cannot be read: %w", marks[i].key, err)

@@ -21,7 +21,7 @@ type Prober struct {
 	node    *goredis.Client // the client that was passed to Probe
 	rdb     goredis.UniversalClient
 	done    func() error
-	written sync.Map // the names of resources, as keys
+	written sync.Map // has a key for each resource that was written, for Close
 }
 
 // Probe opens a guarded server for the conformance check. Close closes the client.
@@ -56,7 +56,7 @@ func (p *Prober) About(ctx context.Context) (conform.About, error) {
 	}, err
 }
 
-// attempt has the arguments of one call of the guard. keys are the mark and the key to write.
+// attempt has the arguments of one call of the guard. keys holds the key of the mark, and then the key to write.
 type attempt struct {
 	keys           []string
 	number, holder string
@@ -161,7 +161,7 @@ func (p *Prober) Mark(ctx context.Context, resource string) (fence.Mark, error) 
 	return fence.Mark{Number: number, Holder: got[1]}, err
 }
 
-// Close deletes the scratch keys, and the marks of the check's reserved names.
+// Close deletes the scratch keys, and the marks of the resources that are reserved for the conformance check.
 func (p *Prober) Close() error {
 	ctx := context.Background()
 	var err error

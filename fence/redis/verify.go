@@ -20,7 +20,7 @@ type Inspection struct {
 	Level    fence.Level     `json:"level"`
 	Findings []fence.Finding `json:"findings"`
 	Marks    int64           `json:"marks"`   // the number of marks in the client's database
-	Highest  lease.Token     `json:"highest"` // see Floor
+	Highest  lease.Token     `json:"highest"` // the highest mark, including Least
 	Least    lease.Token     `json:"least"`   // the minimum mark
 	// Resets holds the latest 20 resets of the client's database, newest first.
 	Resets []fence.ResetRecord `json:"resets,omitempty"`

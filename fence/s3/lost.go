@@ -34,7 +34,8 @@ func (s *Store) lostMarks(ctx context.Context, guard pointer, marked map[string]
 		if marked[name] || len(digits) != 15 || err != nil || int64(token) <= guard.Number {
 			return nil
 		}
-		if p, err := s.readPointer(ctx, markPrefix+name); err != nil || p.etag != "" { // the pointer was created meanwhile
+		// The mark is not lost if a writer has created the object that holds it since the marks were listed.
+		if p, err := s.readPointer(ctx, markPrefix+name); err != nil || p.etag != "" {
 			return err
 		}
 		return errFound

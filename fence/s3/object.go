@@ -95,7 +95,7 @@ func (s *Store) put(ctx context.Context, key string, content io.Reader, size int
 // get returns an object and its ETag, which is empty if the object does not exist. limit is the largest size in bytes,
 // or 0 for any.
 func (s *Store) get(ctx context.Context, key string, limit int64) ([]byte, string, error) {
-	// Core sends a single request, so the content and the ETag belong together.
+	// Use minio.Core, which sends a single request, so that the content and the ETag are of the same version.
 	object, info, _, err := minio.Core{Client: s.client}.GetObject(ctx, s.bucket, s.prefix+key, minio.GetObjectOptions{})
 	if err != nil {
 		if noSuchKey(err) {

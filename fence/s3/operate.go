@@ -35,7 +35,8 @@ type State struct {
 	Resets []fence.ResetRecord `json:"resets,omitempty"`
 }
 
-// Install tests that the service supports atomic conditional writes, and creates the guard's object. It is idempotent.
+// Install tests that the service supports atomic conditional writes, and creates fence.json, which holds the minimum
+// mark. It is idempotent.
 func (s *Store) Install(ctx context.Context) error {
 	broken, err := s.tryConditions(ctx)
 	if err != nil {
@@ -158,7 +159,7 @@ func (s *Store) list(ctx context.Context, folder string, yield func(key string) 
 func (s *Store) pointers(ctx context.Context, yield func(pointer) error) error {
 	return s.list(ctx, markPrefix, func(key string) error {
 		p, err := s.readPointer(ctx, key)
-		if err != nil || p.etag == "" { // the pointer was removed meanwhile
+		if err != nil || p.etag == "" { // skip an object that was deleted after it was listed
 			return err
 		}
 		return yield(p)

@@ -19,8 +19,8 @@ const (
 	// overlapWait limits the wait for both test PUTs to send the first half of their bodies. A service that reads only
 	// one request at a time would never let that happen.
 	overlapWait = 3 * time.Second
-	// overlapPause is how long both test PUTs then stay paused, so that the service receives their first halves and
-	// evaluates their conditions.
+	// overlapPause is how long the two PUTs that test conditional writes stay paused in the middle of their bodies, so
+	// that the service receives their first halves and evaluates their conditions.
 	overlapPause = 250 * time.Millisecond
 )
 
@@ -47,12 +47,13 @@ func (s *Store) tryOverlap(ctx context.Context, key string) (broken string, err 
 	}
 }
 
-// putTwice sends two PUTs with one condition, and pauses both in mid-body.
+// putTwice sends two concurrent PUTs with the same If-Match condition, and pauses both in the middle of their bodies.
+// It returns their errors.
 func (s *Store) putTwice(ctx context.Context, key, etag string) (a, b error) {
 	paused, resume := make(chan struct{}, 2), make(chan struct{})
 	put := func() error {
 		arrive := sync.OnceFunc(func() { paused <- struct{}{} })
-		defer arrive() // also signal if the PUT fails before its pause, so that the wait below ends
+		defer arrive() // a PUT that fails before its pause must not keep putTwice waiting for that pause
 		// Use random content. An ETag can be the content's checksum, so repeated content could leave it unchanged, and
 		// the other PUT's condition would still hold.
 		half := strings.Repeat(rand.Text()[:16], overlapHalf/16)

@@ -15,7 +15,7 @@ import (
 // Prober is the conform.Target for a guarded prefix. Close removes the content that it wrote.
 type Prober struct {
 	store   *Store
-	written sync.Map // the names of resources, as keys
+	written sync.Map // has a key for each resource that was written, for Close
 }
 
 // Probe opens a guarded prefix for the conformance check.

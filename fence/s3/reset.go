@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// resetPrefix has one object for each reset, named so that they are listed in order of time.
+// resetPrefix begins the keys of the objects that record resets of marks. The keys sort in order of time.
 const resetPrefix = "reset/"
 
 // Above returns the marks that are larger than limit, including the minimum mark.
@@ -94,7 +94,7 @@ func (s *Store) recentResets(ctx context.Context) (all []fence.ResetRecord, err 
 			return nil, err
 		}
 		var entry fence.ResetRecord
-		if json.Unmarshal(text, &entry) == nil { // the prefix may hold other objects
+		if json.Unmarshal(text, &entry) == nil { // skip an object that is not the record of a reset
 			all = append(all, entry)
 		}
 	}

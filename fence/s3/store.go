@@ -25,17 +25,18 @@ type Store struct {
 	bucket, prefix string
 }
 
-// The keys below the prefix.
+// The guard's object keys, relative to the guarded prefix of the bucket.
 const (
-	markPrefix = "mark/" // one pointer for each resource
-	dataPrefix = "data/" // the content
+	markPrefix = "mark/" // one object for each resource, with its mark and its content's key
+	dataPrefix = "data/" // the resources' content
 	guardKey   = "fence.json"
 )
 
-// maxRaces limits how often a writer starts over after another has replaced the pointer.
+// maxRaces limits how often a writer starts over because another writer has replaced the object that holds the
+// resource's mark.
 const maxRaces = 20
 
-// maxPointer is the size of the largest pointer that is read, in bytes.
+// maxPointer limits the size of an object that holds a mark, including fence.json, in bytes.
 const maxPointer = 64 << 10
 
 // New returns the guarded prefix of a bucket, or the whole bucket if prefix is empty. It sends no request.
@@ -46,8 +47,8 @@ func New(client *minio.Client, bucket, prefix string) *Store {
 	return &Store{client, bucket, prefix}
 }
 
-// pointer is the content of a resource's pointer object. The guard's own object has the same form, and its mark is the
-// minimum mark.
+// pointer is the content of the object that holds a resource's mark and the key of its content. fence.json has the same
+// form, and its mark is the minimum mark.
 type pointer struct {
 	Resource string `json:"resource"`
 	fence.Mark
@@ -62,7 +63,7 @@ type pointer struct {
 	Announced map[string]int64 `json:"announced,omitempty"`
 
 	etag    string // the ETag of the object that the pointer was read from; empty if there was none
-	changed bool   // Data differs from the stored object's
+	changed bool   // Data differs from Data in the object that this pointer replaces
 }
 
 // Write replaces a resource's content. It is [Store.Update] without reading the old content.
@@ -149,8 +150,8 @@ func effectiveMark(guard, p pointer, resource string) fence.Mark {
 	return p.Mark
 }
 
-// change applies edit to a resource's pointer and stores the result, if the guard admits the token that ctx carries for
-// the resource.
+// change applies edit to the pointer that holds a resource's mark and its content's key, and stores the result. It does
+// so only if the guard admits the token that ctx carries for the resource.
 func (s *Store) change(ctx context.Context, resource string, edit func(*pointer) error) error {
 	return writer.WithToken(ctx, resource, func(t fence.Token) error { return s.swap(ctx, t, edit) })
 }
@@ -178,9 +179,9 @@ func (s *Store) swap(ctx context.Context, t fence.Token, change func(*pointer) e
 			return err
 		}
 		if p.etag == "" {
-			// The resource has no pointer yet. Create one without content and start over, which reads the minimum mark
-			// again. A concurrent raise of all marks visits only existing pointers, so it could miss a direct first
-			// write.
+			// The resource has no object for its mark (its pointer) yet. Create one without content and start over,
+			// which reads the minimum mark again. A concurrent raise of all marks visits only existing pointers. It
+			// could therefore miss a first write that created the pointer and stored content in one step.
 			if err := s.putPointer(ctx, &pointer{Resource: t.Resource, Mark: mark}); err != nil && err != errLostRace {
 				return err
 			}
@@ -220,8 +221,8 @@ func (s *Store) replacePointer(ctx context.Context, old, next pointer) error {
 	return err
 }
 
-// modify changes a pointer or the guard's object, starting over if another writer replaces it first. If change returns
-// false, modify writes nothing and reports false.
+// modify changes the object at key, which is a resource's pointer or fence.json. It starts over if another writer
+// replaces the object first. If change returns false, modify writes nothing and reports false.
 func (s *Store) modify(ctx context.Context, key string, change func(*pointer) bool) (bool, error) {
 	for range maxRaces {
 		p, err := s.readPointer(ctx, key)
@@ -238,14 +239,16 @@ func (s *Store) modify(ctx context.Context, key string, change func(*pointer) bo
 var (
 	// errLostRace means that another writer has replaced the object since it was read.
 	errLostRace = errors.New("the pointer has changed")
-	// errMoved means that the content was replaced after its pointer was read.
+	// errMoved means that another writer replaced a resource's content between the reads of its key and of the content
+	// itself.
 	errMoved = errors.New("the content has moved")
 	// errCondition means that conditional writes kept failing although nobody changed the object.
 	errCondition = fmt.Errorf("%w: the service keeps responding 409 or 412 although the ETag is current", fence.ErrBusy)
 	errContended = fmt.Errorf("%w: lost %d races with other writers", fence.ErrBusy, maxRaces)
 )
 
-// pointer reads a resource's pointer. It is zero if the resource was never written.
+// pointer reads the object that holds a resource's mark and its content's key. The result is zero if the resource was
+// never written.
 func (s *Store) pointer(ctx context.Context, resource string) (pointer, error) {
 	return s.readPointer(ctx, markPrefix+writer.FileName(resource))
 }

@@ -8,8 +8,8 @@ import (
 )
 
 // A conditional write has no queue: a holder that is close to the service can replace the pointer between every read
-// and write of a distant successor. A successor that has lost a race therefore announces its token in the guard's
-// object, which every write reads anyway. An announced token counts as the resource's mark, so the old holder stops.
+// and write of a distant successor. A successor that has lost a race therefore announces its token in fence.json, which
+// every write reads anyway. An announced token counts as the resource's mark, so the old holder stops.
 
 // maxAnnounced limits the tokens that new holders can announce in fence.json at one time. It keeps that object within
 // maxPointer bytes, even with the longest resource names.
@@ -27,7 +27,8 @@ func (s *Store) announce(ctx context.Context, resource string, token int64) {
 			guard.Announced = map[string]int64{}
 		}
 		// If the map is full, drop the announcement with the lowest token. That is safe, because an announcement only
-		// helps a holder to win the pointer. No write or seal succeeds before the pointer itself has its token.
+		// helps a new holder to store its token as the resource's mark. No write or seal succeeds before that mark has
+		// been stored.
 		delete(guard.Announced, resource)
 		if len(guard.Announced) >= maxAnnounced {
 			delete(guard.Announced, slices.MinFunc(slices.Collect(maps.Keys(guard.Announced)), func(a, b string) int {

@@ -59,7 +59,8 @@ func (e Exemptions) store(table string) string {
 	return script
 }
 
-// loadExemptions reads what store wrote. The guards of earlier releases have no fence_exemptions.
+// loadExemptions reads a table's exemptions from fence_exemptions. It returns none for the guard of an earlier release,
+// which lacks that table.
 func loadExemptions(ctx context.Context, q sqlrows.Querier, table string) (e Exemptions, err error) {
 	if exists, err := hasTable(ctx, q, "fence_exemptions"); !exists {
 		return e, err

@@ -37,7 +37,8 @@ type InstallOptions struct {
 	// Cooperative installs only the marks and the means to present a token, and touches no table. A stale token is
 	// rejected, but a write without a token is not checked. It excludes all other options except NoTransaction.
 	Cooperative bool
-	// Keep names the options that stay as they are. The command line keeps every option that it is not given.
+	// Keep names the options that keep their values from the earlier installation. The command line keeps every option
+	// that it is not given.
 	Keep fence.Keep
 }
 
@@ -81,8 +82,9 @@ func (o *InstallOptions) check() error {
 // on an actual date.
 var timeZoneModifier = regexp.MustCompile(`(?i)'\s*(localtime|utc)\s*'`)
 
-// resourceCheck returns SQL that fails unless the expression is valid. An index accepts only a deterministic expression
-// over existing columns of one row. Some functions report that they are not deterministic only when called, hence the INSERT.
+// resourceCheck returns SQL that fails unless the resource expression is valid. The SQL builds an index on the
+// expression, because an index accepts only a deterministic expression over existing columns of one row. It also
+// inserts a row, because some functions report that they are not deterministic only when they are called.
 func (g guarded) resourceCheck() string {
 	return fmt.Sprintf(`CREATE TEMP TABLE fence_check AS SELECT * FROM %s LIMIT 0;
 CREATE INDEX temp.fence_check_resource ON fence_check ((CAST((%s
@@ -150,7 +152,7 @@ func inTransaction(script string, wanted bool) string {
 
 // requirements returns SQL that fails if the table cannot be guarded.
 func (g guarded) requirements() string {
-	script := refuseIfAny("no column "+rowid, // such a column would hide the real rowid
+	script := refuseIfAny("no column "+rowid, // a column with that name would hide the real rowid
 		"SELECT 1 FROM pragma_table_xinfo("+literal(g.name)+") WHERE name = '"+rowid+"' COLLATE NOCASE") +
 		"SELECT " + rowid + " FROM " + quote(g.name) + " LIMIT 0;\n"
 	if len(g.Columns) > 0 {
@@ -216,7 +218,8 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 		if now, err = stored(ctx, tx, g.name); err != nil {
 			return err
 		}
-		// The expression is safe to run: it comes from the file's owner, and an index has accepted it.
+		// Read the resource names of a few rows as samples. The resource expression is safe to run: it comes from the
+		// file's owner, and SQLite has accepted it in an index.
 		samples, err = sqlrows.Texts(ctx, tx,
 			"SELECT coalesce(CAST(("+o.Resource+"\n) AS TEXT), '') FROM "+quote(g.name)+" LIMIT 3")
 		return err

@@ -27,7 +27,7 @@ type Prober struct {
 	created bool
 }
 
-// core provides the methods that all SQL databases share.
+// core provides the Prober's methods that are the same for all SQL databases.
 type core = sqlprobe.Core
 
 // Probe opens a database that has a guard. Run only one check at a time in a database.
@@ -208,7 +208,7 @@ func (p *Prober) Mark(ctx context.Context, resource string) (fence.Mark, error) 
 	return Mark(ctx, p.db, resource)
 }
 
-// Close drops the scratch tables and the marks of the check's resources.
+// Close drops the scratch tables, and the marks of the resources that are reserved for the conformance check.
 func (p *Prober) Close() error {
 	var err error
 	if p.created {

@@ -33,7 +33,7 @@ func stored(ctx context.Context, tx *sql.Tx, table string) (s sqlguard.Stored, e
 
 // modeOf returns the mode of an entry of fence_protected.
 func modeOf(ctx context.Context, tx *sql.Tx, name string) (mode fence.Mode, err error) {
-	recorded, err := hasTable(ctx, tx, "fence_watched") // the table is missing before v0.17.0
+	recorded, err := hasTable(ctx, tx, "fence_watched") // guards before v0.17.0 have no fence_watched
 	if err != nil {
 		return mode, err
 	}

@@ -111,7 +111,8 @@ func (g guarded) changed() string {
 	return strings.Join(tests, "\n       OR ")
 }
 
-// countPrefix begins each statement of a trigger in report mode.
+// countPrefix begins the statements with which a trigger in report mode counts a write instead of rejecting it. Other
+// queries look for it in a trigger's text, to tell the mode.
 const countPrefix = "UPDATE fence_report SET "
 
 // rejectIf returns a statement that rejects the change if query has a row. In report mode it counts the change.

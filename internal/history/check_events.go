@@ -50,7 +50,8 @@ func checkEventContent(x *index, e *Record, f *findings) {
 	}
 }
 
-// checkEventOrder checks that the IDs of a stream strictly increase within one generation.
+// checkEventOrder checks that the IDs of a stream's events strictly increase, and that all have the same generation,
+// the part of an ID that changes when the cluster is restored.
 func checkEventOrder(events []*Record, f *findings) {
 	var last lease.EventID
 	for i, e := range events {

@@ -11,8 +11,8 @@ import (
 type Effect struct {
 	// Held counts the leases that were live when the fault began, and Lost those that were lost during it.
 	Held, Lost int
-	// Stalled means that the result proves nothing, because the test machine was paused or overloaded. That stall
-	// either explains the lost leases, or would have explained a loss.
+	// Stalled means that the test machine was paused or overloaded around the time of the fault, and that this stall
+	// can explain every lost lease, if any. Held and Lost then prove nothing about the fault.
 	Stalled bool
 }
 

@@ -17,7 +17,8 @@ type State interface {
 	// Totals counts the leases, waiters, sessions and sequences. Unlike the other methods, its work is not bounded: it
 	// visits every lease that dates from before a restore.
 	Totals() Totals
-	// EventsBeginAtRestore reports that a restore or a recovery has discarded the events before the retained events.
+	// EventsBeginAtRestore reports whether the node's history of events begins at a restore or a recovery, which has
+	// discarded all earlier events.
 	EventsBeginAtRestore() bool
 	// Contended returns the visible resources with the most waiters, longest queue first.
 	Contended(limit int, visible func(resource string) bool) []Contended
@@ -55,7 +56,7 @@ type Taken struct {
 	Renewed bool `json:"renewed,omitzero"`
 }
 
-// Slot is a slot that has a lease, or that an ended lease still blocks.
+// Slot is a slot of a pool that has a lease, or that an ended lease still blocks.
 type Slot struct {
 	Resource string `json:"resource"`
 	// Reason is why the slot cannot be granted: held, min-hold or lock_delay. If both of the last two apply, it is
@@ -64,7 +65,7 @@ type Slot struct {
 	Holder      string       `json:"holder,omitzero"`
 	Token       lease.Token  `json:"token,omitzero"` // like Holder, set only for a live lease
 	RemainingMS int64        `json:"remaining_ms"`
-	TakenMS     int64        `json:"taken_ms"` // see Taken.RemainingMS
+	TakenMS     int64        `json:"taken_ms"` // the time until the slot can be granted; see Taken.RemainingMS
 	Restored    bool         `json:"restored,omitzero"`
 }
 

@@ -21,20 +21,21 @@ const Variable = "HIGHWATER_API_KEY_FILE"
 const (
 	// maxAge is how long a key is used without reading the file again.
 	maxAge = time.Second
-	// patience is how long requests wait for a read. A stalled file system must not stop renewals.
+	// patience is how long a request waits for the file to be read again, before it uses the previous key. A stalled
+	// file system must not stop renewals.
 	patience = 100 * time.Millisecond
 	// maxSize limits the file, in bytes.
 	maxSize = 64 << 10
 )
 
-// File holds the last valid content of a file. It is safe for concurrent use.
+// File holds the last valid API key that was read from a file. It is safe for concurrent use.
 type File struct {
 	path string
 
 	mu      sync.Mutex
 	key     string
 	readAt  time.Time     // when the last read began
-	expired bool          // the key was refused since the last read began
+	expired bool          // Expire was called since the last read began, as after a refused key
 	reading chan struct{} // nil, or closed when the read in progress ends
 }
 
@@ -89,7 +90,8 @@ func (f *File) Expire() {
 // by redirecting a symbolic link.
 func (f *File) reload() {
 	var key string
-	if info, err := os.Stat(f.path); err == nil && info.Mode().IsRegular() { // a pipe can be read only once
+	// Read only a regular file again. A pipe can be read only once.
+	if info, err := os.Stat(f.path); err == nil && info.Mode().IsRegular() {
 		key, _ = read(f.path)
 	}
 	f.mu.Lock()

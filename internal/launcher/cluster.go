@@ -39,7 +39,7 @@ type ClusterConfig struct {
 	Network *Network
 	// Links, if not nil, carry the traffic between nodes.
 	Links *Links
-	// Clocks enables [Cluster.Step].
+	// Clocks lets [Cluster.Step] shift the nodes' wall clocks.
 	Clocks bool
 }
 

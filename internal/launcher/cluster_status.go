@@ -110,7 +110,7 @@ func (c *Cluster) Whole(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	vote := map[string]bool{} // by address
+	vote := map[string]bool{} // whether each member is a voter, by address
 	for _, n := range v.Nodes {
 		vote[n.ClusterAddr] = n.Role != "nonvoter"
 	}

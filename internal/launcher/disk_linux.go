@@ -15,7 +15,7 @@ import (
 type Disk struct {
 	dir   string // the mount point
 	below string // the directory of the ext4 image; empty for a tmpfs
-	base  string // the parent of dir and below
+	base  string // the parent of the directories in the fields dir and below
 }
 
 const diskMiB = 256
@@ -106,10 +106,11 @@ func (d *Disk) CutPower() error {
 	if err := d.mounted(); err != nil {
 		return err
 	}
-	syscall.ForkLock.RLock() // a child that inherited the descriptor would keep the disk busy
+	// Block forks while the mount point is open. A child that inherited the descriptor would keep the disk busy.
+	syscall.ForkLock.RLock()
 	f, err := os.Open(d.dir)
 	if err == nil {
-		// EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH.
+		// Shut the file system down without flushing its journal: EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH.
 		err = errors.Join(unix.IoctlSetPointerInt(int(f.Fd()), 0x8004587d, 2), f.Close())
 	}
 	syscall.ForkLock.RUnlock()
@@ -134,7 +135,7 @@ func (d *Disk) Fill(leave int64) error {
 	}
 	err = unix.Fallocate(int(f.Fd()), 0, 0, int64(s.Bavail)*s.Bsize-leave<<20)
 	if leave == 0 && errors.Is(err, unix.ENOSPC) {
-		err = nil // the file took all the space there was
+		err = nil // the goal was a full disk, so running out of space is success
 	}
 	return errors.Join(err, f.Close())
 }

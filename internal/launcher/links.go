@@ -23,7 +23,7 @@ type Links struct {
 	listeners []net.Listener
 	conns     map[net.Conn]bool
 	closed    bool
-	cut       map[[2]string]bool // from, to
+	cut       map[[2]string]bool // the links that are cut, by sending and receiving node
 	delay     time.Duration
 	throttled map[string]*throttledLink // by node
 	changed   chan struct{}             // closed when cut or delay has changed

@@ -12,7 +12,7 @@ import (
 // logPipe copies a node's output from a pipe to its log file, like a log collector. It outlives the node's processes.
 type logPipe struct {
 	in      *os.File   // the end that the node writes to
-	blocked sync.Mutex // held while the collector stalls
+	blocked sync.Mutex // held to stop the copying, as if a log collector had stalled
 	copied  chan error
 }
 

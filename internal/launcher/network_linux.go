@@ -17,7 +17,7 @@ import (
 // silently in one direction, as by a broken switch. Nodes find each other by name, such as n1. It requires root,
 // iproute2 and iptables.
 type Network struct {
-	subnet string   // "10.a.b."
+	subnet string   // the start of every address, such as "10.64.1."
 	center string   // the bridge's namespace
 	spaces []string // the nodes' namespaces
 	hosts  []int    // the last number of each node's address; 0: no address yet
@@ -99,7 +99,7 @@ func (n *Network) Move(i int) error {
 		fmt.Fprintf(&names, "%-15s n%d\n", n.IP(k), k+1)
 	}
 	for k := range n.spaces {
-		// One write of constant length, so that no reader sees half of it.
+		// Overwrite the hosts file in place, with one write of constant length, so that no reader sees half of it.
 		f, ferr := os.OpenFile(filepath.Join(n.etc(k), "hosts"), os.O_CREATE|os.O_WRONLY, 0o644)
 		if ferr == nil {
 			_, ferr = f.WriteString(names.String())

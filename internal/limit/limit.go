@@ -15,7 +15,7 @@ import (
 type Limit struct {
 	Label  string
 	format string
-	detail *regexp.Regexp // matches the start of each detail that format produces
+	detail *regexp.Regexp // recognizes this limit by the start of an error's text
 }
 
 // All lists the limits. Several can have the same label.

@@ -18,11 +18,11 @@ import (
 const Limit = 2 << 20
 
 const (
-	// patience is how long a caller waits for the destination.
+	// patience limits each wait of WriteAndWait and Flush for the destination to take their lines.
 	patience = time.Second
 	// fastWrite decides when a stalled destination has recovered: as soon as a write takes at most this long.
 	fastWrite = 100 * time.Millisecond
-	// reportInterval separates reports of dropped lines while the destination cannot keep up.
+	// reportInterval is the least time between two reports of dropped lines, while the destination cannot keep up.
 	reportInterval = 10 * time.Second
 
 	// logChunk is the size up to which log lines are batched into one write. It is PIPE_BUF on Linux, because larger
@@ -44,7 +44,7 @@ type Writer struct {
 	logger   hclog.Logger
 	queue    []*chunk
 	queued   int           // bytes in queue
-	writing  int           // lines being written
+	writing  int           // how many lines are in the write in progress
 	idle     chan struct{} // closed when the background goroutine exits; nil if none is running
 	stalled  bool          // WriteAndWait has timed out, and no write has taken under fastWrite since
 	failing  bool          // the last write failed

@@ -1,4 +1,5 @@
-// Package lowstart defines the refusal of a sequence's start that is too low.
+// Package lowstart defines the error for starting a sequence at a value that is too low, because it may have been
+// issued already.
 package lowstart
 
 import (
@@ -7,10 +8,11 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// detail must never change: nodes store it under idempotency keys, and Restore parses it.
+// detail is the format of the error's text. It must never change: nodes store it under idempotency keys, and Restore
+// parses it.
 const detail = "must be an integer from %d to %d: smaller values may have been issued"
 
-// Refusal returns the error for a start below lowest.
+// Refusal returns the error for starting a sequence at a value below lowest.
 func Refusal(lowest lease.Token) *lease.Error {
 	e := lease.BadRequest("start", detail, lowest, lease.MaxToken)
 	e.LowestStart = lowest

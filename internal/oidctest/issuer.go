@@ -55,7 +55,7 @@ func (k Key) JWK() Fields {
 	return Fields{"kty": "EC", "kid": k.ID, "crv": "P-256", "x": encode(point[1:33]), "y": encode(point[33:])}
 }
 
-// Sign returns a token.
+// Sign returns a JSON Web Token with the given claims, signed with k.
 func (k Key) Sign(claims Fields) string {
 	if k.rsa != nil {
 		text := Unsigned(Fields{"alg": "RS256", "kid": k.ID}, claims)
@@ -68,7 +68,7 @@ func (k Key) Sign(claims Fields) string {
 	return text + "." + encode(append(must(r, err).FillBytes(make([]byte, 32)), s.FillBytes(make([]byte, 32))...))
 }
 
-// Unsigned returns the first two parts of a token.
+// Unsigned returns the header and the claims of a JSON Web Token, encoded and without a signature.
 func Unsigned(header, claims Fields) string {
 	return encode(must(json.Marshal(header))) + "." + encode(must(json.Marshal(claims)))
 }

@@ -35,7 +35,7 @@ type Reservation struct {
 	buffers *buffers
 	conn    *conn // nil for a request that did not come through Limiter.Serve
 	size    int64
-	decided chan struct{} // closed when a wait ends
+	decided chan struct{} // closed when the wait for the memory ends
 }
 
 // Reserve reserves n bytes for the request that ctx belongs to, before it buffers a body or builds a response of more
@@ -106,7 +106,7 @@ func (b *buffers) tryGrant(r *Reservation) bool {
 	return true
 }
 
-// Release returns the memory. It does nothing if r is nil or already released.
+// Release gives the reserved memory back to the budget. It does nothing if r is nil or already released.
 func (r *Reservation) Release() {
 	if r == nil {
 		return

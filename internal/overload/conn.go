@@ -14,8 +14,8 @@ const (
 	// FreeBytes is how much of a request body or a response needs no reservation. The connection limit bounds the total
 	// of these bytes.
 	FreeBytes = 16 << 10
-	// A request's headers need a reservation of headerCost once they exceed freeHeaderBytes. Parsed headers can be
-	// many times larger than their text.
+	// Once a request's headers exceed freeHeaderBytes, they must reserve headerCost bytes of the memory budget. Parsed
+	// headers can be many times larger than their text.
 	freeHeaderBytes = 8 << 10
 	headerCost      = 512 << 10
 	// progressBytes is how much a transfer must advance for its stalled time to be reset. A client therefore cannot
@@ -41,7 +41,7 @@ type conn struct {
 	unread  []byte // the start of a request; see [Socket.ReturnToHTTP]
 
 	state            atomic.Int32 // an http.ConnState
-	reading, writing atomic.Int64 // when the call in progress began, or zero
+	reading, writing atomic.Int64 // when the Read or Write in progress began, or zero
 	// stalled is the nanoseconds spent in finished reads and writes, and moved is the bytes that they transferred. Both
 	// restart from zero when the connection changes its state, or moved reaches progressBytes.
 	stalled, moved    atomic.Int64
@@ -99,7 +99,8 @@ func (c *conn) stall(now int64) time.Duration {
 	return time.Duration(c.stalled.Load() + now - since)
 }
 
-// finish accounts for a read or write of n bytes.
+// finish accounts for a read or write that has transferred n bytes. It adds the call's duration to the connection's
+// stalled time, which restarts from zero after enough progress. since holds when the call began.
 func (c *conn) finish(since *atomic.Int64, n int) {
 	if begun := since.Swap(0); begun != 0 {
 		c.stalled.Add(monotonic() - begun)
@@ -160,7 +161,7 @@ func (c *conn) Write(p []byte) (written int, err error) {
 	if len(p) > FreeBytes {
 		defer c.limiter.buffers.charge(c, int64(len(p))).Release()
 	}
-	for len(p) > 0 && err == nil { // write in pieces, so that progress shows
+	for len(p) > 0 && err == nil { // write in pieces, so that a client that keeps reading is not seen as stalled
 		var n int
 		c.writing.Store(monotonic())
 		n, err = c.Conn.Write(p[:min(len(p), progressBytes)])
@@ -192,7 +193,7 @@ func noteInterruption(interrupted *atomic.Bool, deadline time.Time) {
 	}
 }
 
-// reportTimeout reports the connection's first timeout.
+// reportTimeout logs and counts err under the given limit, if it is the connection's first timeout.
 func (c *conn) reportTimeout(err error, limit Limit, detail string) {
 	if errors.Is(err, os.ErrDeadlineExceeded) && !c.timedOut.Swap(true) {
 		c.limiter.Reached(limit, detail, "client", c.RemoteAddr().String())

@@ -4,5 +4,5 @@ package overload
 
 import "context"
 
-// ClientLeft returns false, because only Linux reports a disconnect behind unread data.
+// ClientLeft returns false, because only Linux can report a disconnect while the client's data is still unread.
 func ClientLeft(context.Context) bool { return false }

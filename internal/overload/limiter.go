@@ -101,7 +101,9 @@ func (l *Limiter) Serve(s *http.Server, listener net.Listener) error {
 	}
 	next := s.Handler
 	s.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if l.conns.crowded.Load() { // close after the response to make room, because busy connections are never evicted
+		// A new connection is waiting for room. Close this connection after its response, because a busy connection is
+		// never evicted.
+		if l.conns.crowded.Load() {
 			w.Header().Set("Connection", "close")
 		}
 		next.ServeHTTP(w, r)

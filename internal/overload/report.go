@@ -13,8 +13,8 @@ type Limit string
 // The limits that a [Limiter] reports by itself.
 const (
 	Connections   Limit = "connections"    // a new connection evicted a stalled connection, or had to wait
-	LongRequests  Limit = "long_requests"  // Park refused a request
-	RequestMemory Limit = "request_memory" // Reserve refused a request
+	LongRequests  Limit = "long_requests"  // too many waits and streams were open; see Limiter.Park
+	RequestMemory Limit = "request_memory" // no memory was free for a body or a response
 	SlowClient    Limit = "slow_client"    // a stalled client lost its buffer to another request
 	HeaderTimeout Limit = "header_timeout" // the TLS handshake or the request's headers took too long
 	HeaderSize    Limit = "header_size"

@@ -43,7 +43,8 @@ func (s Socket) End() (crowded bool) {
 func (s Socket) ReturnToHTTP(ctx context.Context) bool {
 	c := s.conn
 	c.setState(http.StateIdle)
-	_ = c.SetWriteDeadline(time.Time{}) // if setting the deadlines fails, so does the read
+	// Ignore errors from setting the deadlines. If that fails, the read that follows fails too.
+	_ = c.SetWriteDeadline(time.Time{})
 	_ = c.SetReadDeadline(time.Now().Add(s.server.IdleTimeout))
 	stop := context.AfterFunc(ctx, c.abort)
 	start := make([]byte, len("GET "))

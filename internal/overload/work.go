@@ -29,7 +29,7 @@ func newWork(memory int64) work {
 	return work{holders: newLane(memory / 32), small: newLane(memory / 32), large: newLane(memory / 16)}
 }
 
-// Work is the memory of one request that is being executed.
+// Work is the share of the memory budget that one request holds while it is executed.
 type Work struct {
 	lane *semaphore.Weighted
 	size int64
@@ -52,7 +52,7 @@ func (l *Limiter) StartWork(ctx context.Context, length int, holder bool, cost i
 	return Work{lane.Weighted, cost}, nil
 }
 
-// Finish returns the memory. It does nothing if w is zero or already finished.
+// Finish gives the request's memory back to the budget. It does nothing if w is zero or already finished.
 func (w *Work) Finish() {
 	if w.lane != nil {
 		w.lane.Release(w.size)

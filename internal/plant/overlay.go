@@ -52,8 +52,8 @@ const Variable = "PLANTED_BUG"
 
 var packageClause = regexp.MustCompile(`(?m)^package \w+$`)
 
-// Plant adds bugs to the module at root. In their edits, BUG is a condition that holds while Variable names the bug,
-// so one build serves for all.
+// Plant adds bugs to the module at root. In each edit, the word BUG becomes a condition that is true if the environment
+// variable PLANTED_BUG names that bug. One build can therefore run any of the bugs.
 func (o Overlay) Plant(root string, bugs map[string][]Edit) error {
 	for _, name := range Names(bugs) {
 		for _, e := range bugs[name] {

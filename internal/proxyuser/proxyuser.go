@@ -1,4 +1,4 @@
-// Package proxyuser names a lease in the user of the fencing proxy's URL, http://USER:TOKEN@HOST:PORT.
+// Package proxyuser encodes a lease's name as the user name in the fencing proxy's URL, http://USER:TOKEN@HOST:PORT.
 package proxyuser
 
 import (
@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// Plain is the user that names no lease.
+	// Plain is the user name in a proxy URL that carries a token without its lease's name.
 	Plain = "fence"
-	// Prefix precedes a lease's encoded name.
+	// Prefix begins a user name that continues with a lease's encoded name.
 	Prefix = Plain + "."
 )
 
@@ -17,7 +17,7 @@ const (
 // inconsistently, and has no colon, which would start the password.
 var encoding = base64.RawURLEncoding
 
-// For returns the user that names a lease.
+// For returns the user name for a proxy URL that carries a token of the given resource.
 func For(resource string) string { return Prefix + encoding.EncodeToString([]byte(resource)) }
 
 // Resource is the inverse of [For]. The name that it returns is unchecked.

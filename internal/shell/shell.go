@@ -17,7 +17,7 @@ func Quote(text string) string {
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
-// invisible has the characters that a terminal or package printable would not show as they are.
+// invisible matches the characters that a terminal does not show, or that package printable would escape.
 var invisible = regexp.MustCompile(`[\p{Cf}\p{Zl}\p{Zp}]+`)
 
 // Visible takes a single-quoted shell word, and replaces each invisible character in it by a printf substitution that

@@ -4,7 +4,7 @@
 // of different versions must therefore produce the same bytes. Never edit a constant: reword it in Display instead.
 package storedtext
 
-// Details and hints. Some are formats for package fmt.
+// These are the details and hints of the errors that the state machine stores. Some are formats for package fmt.
 const (
 	Held                 = "another holder has the lease"
 	LockDelay            = "nobody holds the lease, and its lock delay is not over"

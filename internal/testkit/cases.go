@@ -2,8 +2,8 @@ package testkit
 
 import "testing"
 
-// Cases selects from a table of named cases. The slow tier runs them all, CI runs the cases in inCI, and the quick tier
-// runs only the first case in inCI.
+// Cases selects from a table of named cases. With the build tag slow, it returns them all. Under -short, it returns
+// only the first case in inCI, and otherwise, as in CI, all cases in inCI.
 func Cases[K comparable, V any](t testing.TB, all map[K]V, inCI ...K) map[K]V {
 	some := map[K]V{}
 	for _, name := range ByTier(t, inCI[:1], inCI, inCI) {
@@ -19,5 +19,6 @@ func Cases[K comparable, V any](t testing.TB, all map[K]V, inCI ...K) map[K]V {
 	return some
 }
 
-// First is [Cases] for a list, of which CI runs the first inCI.
+// First selects from a list of cases, as [Cases] does from a table. It returns one case under -short, all cases with
+// the build tag slow, and otherwise, as in CI, the first inCI cases.
 func First[T any](t testing.TB, inCI int, all []T) []T { return all[:ByTier(t, 1, inCI, len(all))] }

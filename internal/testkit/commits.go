@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// CommitError is a row of clients/testdata/commit-errors.csv.
+// CommitError is an error that a database can return for COMMIT, as listed in clients/testdata/commit-errors.csv.
 type CommitError struct {
 	State    string
 	Number   uint16

@@ -20,7 +20,7 @@ func Pausable(cmd *exec.Cmd) *exec.Cmd {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
 	}
-	cmd.SysProcAttr.Setpgid = !cmd.SysProcAttr.Setsid // a new session is also a new group
+	cmd.SysProcAttr.Setpgid = !cmd.SysProcAttr.Setsid // Setsid already creates a new process group
 	dieWithTest(cmd.SysProcAttr)
 	return cmd
 }
@@ -44,6 +44,7 @@ func Pause(t testing.TB, pid int) {
 // running reports whether the thread with the given stat file has neither stopped nor exited.
 func running(path string) bool {
 	stat, _ := os.ReadFile(path)
-	state := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]) // the thread's name may contain anything
+	// The state follows the thread's name, which is in parentheses and may itself contain any character.
+	state := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 	return len(state) > 0 && !bytes.ContainsAny(state[0], "TZX")
 }

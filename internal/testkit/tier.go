@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// SkipIfShort takes a test out of the quick tier. The reason says why, for example "takes over a second".
+// SkipIfShort skips a test under -short, which runs only the quick tests. The reason says why, for example "takes over
+// a second".
 func SkipIfShort(t testing.TB, reason string) {
 	t.Helper()
 	if testing.Short() {
@@ -14,8 +15,8 @@ func SkipIfShort(t testing.TB, reason string) {
 	}
 }
 
-// Requires takes a test out of the quick tier because it runs these programs. It also skips the test if one of them is
-// not installed, which scripts/test-all reports as a failure.
+// Requires skips a test under -short, because it runs these programs. It also skips the test if one of them is not
+// installed, which scripts/test-all reports as a failure.
 func Requires(t testing.TB, programs ...string) {
 	t.Helper()
 	for _, program := range programs {
@@ -25,7 +26,8 @@ func Requires(t testing.TB, programs ...string) {
 	}
 }
 
-// ByTier returns the value for the tier that is running, such as a number of seeds or a list of cases.
+// ByTier returns quick under -short, slowest with the build tag slow, and otherwise ci. Use it to scale a test, for
+// example by its number of seeds or its list of cases.
 func ByTier[T any](t testing.TB, quick, ci, slowest T) T {
 	switch {
 	case testing.Short():

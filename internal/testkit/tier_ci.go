@@ -2,5 +2,5 @@
 
 package testkit
 
-// Slow reports whether the slow tier is running.
+// Slow reports whether the tests were built with the tag slow.
 const Slow = false

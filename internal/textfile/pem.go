@@ -37,7 +37,7 @@ func CertPool(path string) (*x509.CertPool, error) {
 		offset += len(begin) + len(part)
 		prefix := bytes.Trim(before[bytes.LastIndexByte(before, '\n')+1:], " \t\ufeff")
 		if len(prefix) > 0 && !bytes.HasPrefix(prefix, []byte("-----END")) {
-			continue // the certificate is commented out
+			continue // text precedes BEGIN on its line, so the certificate is commented out
 		}
 		encoded := normalizePEM(text[len(before):offset])
 		if block, _ := pem.Decode(encoded); block == nil {

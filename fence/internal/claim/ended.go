@@ -16,7 +16,7 @@ func Ended(cause error) error {
 		"commit, roll back, run DDL or ignore a database error there: %w", lease.ErrOutcomeUnknown, cause)
 }
 
-// InDoubt adds an unknown outcome to an error of COMMIT that does not prove a rollback.
+// InDoubt makes cause match lease.ErrOutcomeUnknown. It is for an error of COMMIT that does not prove a rollback.
 func InDoubt(cause error) error {
 	return fmt.Errorf("%w: the commit may have succeeded: %w", lease.ErrOutcomeUnknown, cause)
 }

@@ -6,7 +6,8 @@ import "github.com/highwater/highwater/internal/hint"
 
 const raise = "highwater fence raise TARGET --from-authority"
 
-// Finding is reported from the reinstallation until all marks have been raised.
+// Finding is the text of the finding about a guard that has lost its marks. It is reported from the guard's
+// reinstallation until all marks have been raised.
 const Finding = "the marks were lost, so stale tokens are accepted; keep writers stopped and run " + raise
 
 // Error returns an error which says that the guard's own data is gone, and which matches notInstalled. evidence is the
@@ -16,7 +17,8 @@ func Error(notInstalled error, evidence string) error {
 		"stop the writers, run highwater fence install again with all its options, and then "+raise)
 }
 
-// RaiseError is [Error] for a guard that raising all marks repairs.
+// RaiseError is like [Error], but its hint says only to raise all marks. It is for a guard that needs no
+// reinstallation.
 func RaiseError(notInstalled error, evidence string) error {
 	return hint.With(marksError{notInstalled, evidence}, "run "+raise)
 }

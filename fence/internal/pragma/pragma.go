@@ -17,7 +17,7 @@ const (
 	RecursiveTriggers = "recursive_triggers"
 )
 
-// All lists the pragmas above.
+// All lists the pragmas that the guard needs and that can change what the application's statements do.
 var All = []string{ForeignKeys, RecursiveTriggers}
 
 var (

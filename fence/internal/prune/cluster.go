@@ -12,7 +12,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// leases has every lease that was live throughout a listing.
+// leases has every lease that stayed live for the whole time in which the cluster's leases were listed.
 type leases struct {
 	byName map[string]lease.Token
 	tokens map[lease.Token]bool

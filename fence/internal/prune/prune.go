@@ -5,8 +5,9 @@
 //
 //   - No rejected token becomes valid: a mark is removed only while the floor is above it.
 //   - No live lease is locked out: the transaction that raises the floor gives a mark to each live lease with a token
-//     below the new floor. The list of those leases is complete, because the floor is at most the cluster's last token
-//   - 1, which is read before the leases are listed. Removal stops if someone else changes the floor.
+//     below the new floor. The list of those leases is complete, because the floor is at most one more than the
+//     cluster's last token, which is read before the leases are listed. Removal stops if someone else changes the
+//     floor.
 //
 // Both rules assume that all writers use one cluster. To check that, a prune compares the marks with the cluster's live
 // leases, and a sample of them with its history of tokens. It then removes marks in batches, except those of leased
@@ -94,7 +95,7 @@ func (r *run) plan(ctx context.Context) (err error) {
 			r.keep = append(r.keep, resource)
 		}
 	}
-	slices.Sort(r.keep) // the order in which writers lock marks
+	slices.Sort(r.keep) // lock marks in the same order as writers, to avoid deadlocks
 	r.result.Live = len(r.keep)
 	return nil
 }
@@ -171,7 +172,8 @@ func (r *run) transact(ctx context.Context, do func(Tx) error) error {
 	}
 }
 
-// eachPage reads all marks but those of the conformance check, which can come from a temporary cluster.
+// eachPage calls do with each page of the guard's marks. It omits the marks of the conformance check's scratch
+// resources, whose tokens can come from a temporary cluster.
 func (r *run) eachPage(ctx context.Context, do func([]Mark) error) error {
 	for after := ""; ; {
 		page, err := r.store.Page(ctx, after, r.OlderThan, pageSize)

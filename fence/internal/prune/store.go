@@ -17,8 +17,8 @@ import (
 const (
 	// BatchSize is the most marks in one statement.
 	BatchSize = 500
-	// LockTimeout is the default limit of a wait for writers. Other writers queue behind that wait, so the limit is below
-	// their default timeout.
+	// LockTimeout is how long a prune waits for writers' locks by default. Other writers queue behind the waiting
+	// prune, so it is shorter than their default lock timeout.
 	LockTimeout = time.Second
 )
 
@@ -43,7 +43,8 @@ var (
 type Store interface {
 	// Inspect returns an error for a guard that must not be pruned.
 	Inspect(ctx context.Context) (Guard, error)
-	// Page returns the marks after a name, in byte order, without locking them.
+	// Page returns up to limit marks whose names follow after, in byte order, without locking them. It sets Mark.Old
+	// for those that were last raised over olderThan ago.
 	Page(ctx context.Context, after string, olderThan time.Duration, limit int) ([]Mark, error)
 	// Transact commits if do returns nil. It can call do again after a deadlock.
 	Transact(ctx context.Context, do func(Tx) error) error
@@ -72,7 +73,8 @@ type Guard struct {
 type Mark struct {
 	Resource string
 	Token    lease.Token
-	// HasHolder shows that a writer presented the token. Any other mark can come from a raise.
+	// HasHolder shows that a writer presented the token. A mark without a holder may have been set by an operator's
+	// raise instead.
 	HasHolder bool
 	Old       bool
 }

@@ -44,7 +44,7 @@ func Process(ctx context.Context, db Processor, cmd *redis.Cmd) error {
 	for ; ; retries-- {
 		err := db.Process(ctx, &noRetry{cmd})
 		if cluster, ok := db.(interface{ ReloadState(context.Context) }); ok && isDialError(err) {
-			cluster.ReloadState(ctx) // the slot may have a new primary
+			cluster.ReloadState(ctx) // after a failover, another node may serve the key
 		}
 		if err == nil || retries <= 0 || !didNotRun(err) {
 			return err

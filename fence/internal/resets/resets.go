@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/fence"
 )
 
-// Shown is how many records a guard's status holds.
+// Shown is how many of the latest resets a guard's status lists.
 const Shown = 20
 
 // User names the operating system's user, for stores that have no accounts.
@@ -50,7 +50,7 @@ func Run(
 	return lowered, nil
 }
 
-// Recent returns the last records of a list in order of time, newest first.
+// Recent returns the last [Shown] records, newest first. records must be ordered oldest first.
 func Recent[T any](records []T) []T {
 	recent := slices.Clone(records[max(0, len(records)-Shown):])
 	slices.Reverse(recent)

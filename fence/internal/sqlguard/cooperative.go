@@ -54,7 +54,7 @@ func NotCooperative() error {
 	return lease.BadRequest("cooperative", "the database has no cooperative guard")
 }
 
-// StillCooperative is the error for dropping the marks of a cooperative guard.
+// StillCooperative is the error that refuses to drop the marks while a cooperative guard still uses them.
 func StillCooperative() error {
 	return hint.With(lease.BadRequest("drop-marks", "the marks are still used by the cooperative guard"),
 		"once no application presents tokens, add --cooperative")

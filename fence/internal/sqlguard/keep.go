@@ -82,7 +82,7 @@ func repeated(flag string, values ...string) string {
 	return strings.Join(flags, " ")
 }
 
-// Apply copies the options of o.Keep into o, and checks that they suit o's other options.
+// Apply copies the stored values of the options that o.Keep names into o, and checks that they suit o's other options.
 func (s Stored) Apply(o *fence.TableOptions) error {
 	for _, option := range all {
 		if o.Keep&option.keep != 0 {
@@ -123,16 +123,16 @@ func (s Stored) Compare(after Stored, keep fence.Keep) (r fence.Reconfiguration)
 	return r
 }
 
-// Refusal is a check at the start of a printed installation script. It stops the script if the database has a stored
+// Refusal is a check at the start of an installation script from Plan. It stops the script if the database has a stored
 // option that the user did not give, and that the script would reset to its default.
 type Refusal struct {
 	Query   string // returns a row if the script must fail
-	Message string // short enough for an error of MySQL
+	Message string // the error's text, which must be short because MySQL truncates it
 }
 
-// Refusals returns the checks that stop a printed installation script from resetting the options in keep. queries has a
-// query for each option, which must return a row if that option is stored with a value other than its default. Options
-// without a query are not checked.
+// Refusals returns the checks that stop an installation script from Plan from resetting the options in keep. queries
+// has a query for each option, which must return a row if that option is stored with a value other than its default.
+// Options without a query are not checked.
 func Refusals(keep fence.Keep, queries map[fence.Keep]string) (refusals []Refusal) {
 	for _, option := range all {
 		if query := queries[keep&option.keep]; query != "" {

@@ -32,7 +32,7 @@ func CheckOptions(o *fence.TableOptions) error {
 		checkOperations(o), o.Mode.Check())
 }
 
-// CheckUninstall validates the options of a printed uninstallation.
+// CheckUninstall validates the options of an uninstallation script from PlanUninstall.
 func CheckUninstall(o fence.UninstallScript) error {
 	switch {
 	case o.Table != "":

@@ -27,7 +27,7 @@ type Path struct {
 	Write func(ctx context.Context, tx Tx, resource, value string) (int64, error)
 }
 
-// SQL returns a path that runs statements, in which {r} is the resource and {v} the value.
+// SQL returns a write path that runs statements, in which {r} is the resource and {v} the value.
 func SQL(name string, statements ...string) Path {
 	return Path{name, func(ctx context.Context, tx Tx, resource, value string) (total int64, err error) {
 		for _, text := range statements {
@@ -54,7 +54,7 @@ func bind(text, resource, value string) conform.Statement {
 // Driver is what differs between the databases.
 type Driver struct {
 	Table string // the scratch table
-	Paths []Path // the first path inserts
+	Paths []Path // the ways to write to Table; the first must be an INSERT
 	// Create creates the scratch table, unless it has done so already.
 	Create func(ctx context.Context) error
 	// Begin starts a transaction on a connection of its own and presents the tokens. The Tx can be non-nil even after
@@ -63,7 +63,7 @@ type Driver struct {
 	// purpose is empty if the transaction runs the user's SQL. For the conformance check's own SQL, it is the name of
 	// the write path, or a word for the operation.
 	Begin func(ctx context.Context, purpose string, tokens []fence.Token) (Tx, error)
-	// Query returns the first value of one of the check's own queries.
+	// Query returns the first value of a query that the conformance check itself, and not the user, has written.
 	Query func(ctx context.Context, s conform.Statement) (string, error)
 	// Translate returns the error of package fence for a guard's rejection.
 	Translate func(error) error

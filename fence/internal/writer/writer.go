@@ -39,7 +39,8 @@ func EachToken(ctx context.Context, present func(fence.Token) error) error {
 	return nil
 }
 
-// maxFileName leaves room for a prefix within the 255 bytes that most file systems, and S3 gateways to them, allow.
+// maxFileName limits the length of an encoded resource name, in bytes. It leaves room for a prefix within the 255 bytes
+// that most file systems, and S3 gateways to them, allow.
 const maxFileName = 200
 
 // FileName encodes a resource for a file name or an object key. It percent-encodes everything except letters, digits,

@@ -37,5 +37,5 @@ func Report(b *testing.B, without, with time.Duration, rows int) {
 	b.ReportMetric(float64(with)/float64(without), "x")
 	b.ReportMetric(float64(without.Microseconds())/n, "free-µs")
 	b.ReportMetric(float64(with.Microseconds())/n, "guarded-µs")
-	b.ReportMetric(0, "ns/op") // ns/op would be the sum of both writes
+	b.ReportMetric(0, "ns/op") // hide ns/op, which would be the sum of the unguarded and the guarded write
 }

@@ -16,7 +16,8 @@ type connection struct {
 
 type connectionKey struct{}
 
-// Track prepares a server for the other functions. Call it before the server starts.
+// Track prepares a server so that its handlers can call this package's other functions. Call it before the server
+// starts.
 func Track(s *http.Server) {
 	s.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
 		return context.WithValue(ctx, connectionKey{}, &connection{Conn: conn})
@@ -44,7 +45,8 @@ func Refuse(r *http.Request) {
 	panic(http.ErrAbortHandler)
 }
 
-// GoAway is Refuse with a graceful GOAWAY, which names the previous request as the last.
+// GoAway refuses the latest request of an HTTP/2 connection, and ends its handler. It sends a graceful GOAWAY that
+// names the previous request as the last one that the server has processed.
 func GoAway(r *http.Request) {
 	conn, stream := latest(r)
 	conn.send(goAway, 0, max(stream, 2)-2, noError)

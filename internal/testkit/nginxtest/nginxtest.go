@@ -22,7 +22,7 @@ func Start(t testing.TB, endpoints ...string) string {
 	t.Helper()
 	program, err := exec.LookPath("nginx")
 	if err != nil {
-		program = "/usr/sbin/nginx" // not on the PATH of ordinary users
+		program = "/usr/sbin/nginx" // /usr/sbin is not on the PATH of ordinary users
 	}
 	testkit.Requires(t, program)
 	listen, nodes := testkit.FreeAddr(t), []string{}
@@ -37,7 +37,7 @@ func Start(t testing.TB, endpoints ...string) string {
 	cmd.Dir = t.TempDir()
 	testkit.Must(t, os.WriteFile(filepath.Join(cmd.Dir, "nginx.conf"), config.Bytes(), 0o600))
 	p := testkit.Start(t, cmd)
-	t.Cleanup(func() { // SIGKILL would leave nginx's workers running
+	t.Cleanup(func() { // stop nginx with SIGTERM, because SIGKILL would leave its workers running
 		p.Signal(t, syscall.SIGTERM)
 		p.Wait(t)
 	})

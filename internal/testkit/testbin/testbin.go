@@ -92,7 +92,7 @@ func ReleasedAt(t testing.TB, commit string) string {
 var current = sync.OnceValues(func() (string, error) {
 	root := testkit.Path(".")
 	name := fmt.Sprintf("checkout-%.6x", sha256.Sum256([]byte(root)))
-	// go build leaves an up-to-date binary in place.
+	// Build even if the binary exists. That is cheap, because go build leaves an up-to-date binary in place.
 	return locked(name, func(path string) error { return build(root, path, "") })
 })
 

@@ -166,10 +166,12 @@ func (s *Set) admit(ctx context.Context, g *gate, t fence.Token, forward bool, l
 		if err != nil {
 			return err
 		}
-		// After a start, delay the token while an earlier proxy's requests may still run. Do not raise the mark yet: a
-		// token that equals the mark can skip this delay, so a retry would get through.
+		// If the proxy has just started, delay the token while an earlier proxy's requests may still run. Do not raise
+		// the mark yet. The token would then equal the mark, and such a token can skip this delay, so a retry would get
+		// through.
 		if left := time.Until(s.delayEnd); left > 0 && (t.Number > g.mark.Number || s.delayAll) {
-			// Start the timer after which older requests in flight are aborted, so that this delay counts toward it.
+			// Note that a larger token is waiting. Older requests in flight are aborted once they have kept a larger
+			// token waiting for too long, and the delay after the proxy's start must count toward that time.
 			g.block()
 			const cause = "the proxy has just started, and an earlier proxy's requests may still run"
 			if err := s.sleep(ctx, g, left, timeout.C, s.delayEnd, cause); err != nil {

@@ -16,7 +16,7 @@ const (
 	// idleTime is how long a resource stays listed on disk as having requests in flight after its last request. A
 	// series of writes with one token therefore needs one fsync, and not one for each write.
 	idleTime = time.Second
-	// evictBatch is the most gates that are evicted in one commit.
+	// evictBatch is the most idle resources whose in-flight records are cleared in one commit.
 	evictBatch = 1000
 )
 
@@ -25,8 +25,8 @@ type Set struct {
 	store                    *store.Store
 	limits                   *overload.Limiter
 	drainTimeout, quarantine time.Duration
-	delayEnd                 time.Time // see DelayNewTokens
-	delayAll                 bool      // see DelayAllTokens
+	delayEnd                 time.Time // until when tokens wait for an earlier proxy's requests
+	delayAll                 bool      // tokens that equal their mark wait until delayEnd too
 
 	mu    sync.Mutex
 	gates map[string]*gate
@@ -82,7 +82,8 @@ func (s *Set) Close() error {
 	return s.closeErr
 }
 
-// lock returns a resource's gate, locked. The gate is not evicted before unlock is called, even during a wait.
+// lock returns a resource's gate, locked. The gate is not dropped from memory before unlock is called, even during a
+// wait.
 func (s *Set) lock(resource string) (g *gate, unlock func()) {
 	s.mu.Lock()
 	if g = s.gates[resource]; g == nil {

@@ -12,7 +12,7 @@ import (
 // Result is the rules' decision about a request that may be forwarded. It is zero for an unmatched read.
 type Result struct {
 	Resource string // the lease whose token the request needs, or empty
-	Exempt   bool   // whether a rule with the resource - matched
+	Exempt   bool   // whether the matching rule exempts the request from needing a token
 }
 
 // IsRead reports whether a method is safe (RFC 9110, section 9.2.1). TRACE is safe too, but has no use behind a guard.

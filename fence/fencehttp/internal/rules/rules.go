@@ -25,7 +25,8 @@ type Rule struct {
 	names    *regexp.Regexp // matches the names that resource can produce
 }
 
-// element is a literal or a variable. A variable matches one segment, or with rest all remaining segments.
+// element is one part of a rule's path or resource: literal text, or a variable. A variable matches one path segment
+// or, if rest is set, all remaining segments.
 type element struct {
 	text           string
 	variable, rest bool

@@ -29,7 +29,7 @@ const (
 	// time in milliseconds. Until that time, the service may also be running requests that an earlier proxy forwarded
 	// under different rules. Releases before v0.14.0 do not write it.
 	runningKey  = "running"
-	resetPrefix = "reset/" // followed by a counter
+	resetPrefix = "reset/" // begins the key of each reset's record, which ends in a counter
 )
 
 func put(b *bolt.Bucket, name string, number int64, text string) error {
@@ -69,7 +69,7 @@ func decodeRecord(key, b []byte) (number int64, text string, err error) {
 func checksum(key, value []byte) uint64 {
 	d := xxhash.New()
 	d.Write(key)
-	d.Write([]byte{0}) // names contain no NUL
+	d.Write([]byte{0}) // separates the key from the value; keys contain no NUL
 	d.Write(value)
 	return d.Sum64()
 }

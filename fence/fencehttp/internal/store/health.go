@@ -19,13 +19,13 @@ const (
 	// proxy can cause such a write.
 	probeInterval = time.Second
 	probeTimeout  = 5 * time.Second
-	// probeSize is how many bytes must fit on the disk after a failure.
+	// probeSize is how many bytes a test write must fit on the disk before a failed store counts as writable again.
 	probeSize = 64 << 10
 )
 
 // health tracks whether the file can be written.
 type health struct {
-	failure  atomic.Pointer[error] // set by a failed commit, and cleared only by a probe
+	failure  atomic.Pointer[error] // set by a failed commit, and cleared only by a successful test write
 	probes   singleflight.Group
 	probedAt time.Time
 }
@@ -49,7 +49,8 @@ func (s *Store) probe() {
 	}
 	s.probedAt = time.Now()
 	failure := s.failure.Load()
-	// An empty commit reuses pages, so it can succeed on a disk that has no room for another mark.
+	// After a failure, first test that the disk has free space. The empty commit that follows cannot show that, because
+	// it reuses pages, and so can succeed on a disk that has no room for another mark.
 	if failure != nil && s.checkRoom() != nil {
 		return
 	}

@@ -43,7 +43,9 @@ func Open(dir string) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	if info.Mode().Perm()&0o002 != 0 { // allow the group, to which Kubernetes gives access on every volume with fsGroup
+	// Reject a directory that all users can write to. Allow write access for the group, because Kubernetes gives it
+	// that on every volume with fsGroup.
+	if info.Mode().Perm()&0o002 != 0 {
 		return nil, lease.BadRequest("state-dir", "%s is writable by other users; chmod 700 it, or use a subdirectory", dir)
 	}
 	path := filepath.Join(dir, stateFile)
@@ -109,7 +111,7 @@ func create(dir, path string) error {
 		return put(tx.Bucket(settingsBucket), versionKey, formatVersion, "")
 	})
 	if err == nil {
-		err = os.Link(temporary, path) // Rename would replace a file that another process has just created
+		err = os.Link(temporary, path) // unlike Rename, Link keeps a file that another process has just created
 	}
 	return errors.Join(err, os.Remove(temporary), durable.SyncDir(dir), db.Close())
 }
