@@ -27,6 +27,9 @@ updates:
     schedule: {interval: monthly}
     groups:
       npm: {patterns: ["*"]}
+    ignore:
+      # typescript-eslint and TypeDoc cannot use TypeScript 7, so their folders keep TypeScript 6.
+      - {dependency-name: typescript, update-types: ["version-update:semver-major"]}
 
   - package-ecosystem: maven
     directories: [/clients/java, /examples/spring-billing]
@@ -35,6 +38,8 @@ updates:
       maven: {patterns: ["*"]}
     ignore:
       - {dependency-name: "io.github.highwater:*"}
+      # The libraries are tested with both Spring Boot 3 and 4, so each version stays within its major release.
+      - {dependency-name: "org.springframework.*", update-types: ["version-update:semver-major"]}
 
   - package-ecosystem: github-actions
     directory: /

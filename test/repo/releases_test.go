@@ -50,9 +50,11 @@ func TestTagReleasesCreatesOnlyMissingTags(t *testing.T) {
 	wantTag("v0.1.0", testbin.Latest())
 
 	git("tag", "--delete", "v0.1.0")
-	for range 2 {
-		testkit.Run(t, script())
+	// GitHub starts no workflow for a push of more than three tags.
+	if out, want := testkit.Run(t, script()), "\ngit push origin "+testbin.VersionOf(t, testbin.Latest())+"\n"; !strings.HasSuffix(out, want) {
+		t.Errorf("the script printed %q, want it to end with a push of the latest release's tag alone", out)
 	}
+	testkit.Run(t, script())
 	for _, commit := range testbin.Releases {
 		wantTag(testbin.VersionOf(t, commit), commit)
 	}
@@ -73,13 +75,16 @@ func TestStartNextVersionMarksTheReleaseAndRaisesTheVersion(t *testing.T) {
 	}
 	// Recording needs every server, and has the tests that open its files.
 	commit := sh(`git -C "$0" ls-files -z -co --exclude-standard | tar -C "$0" -c --null --ignore-failed-read -T - | tar -x
-		echo 'echo "$1" > recorded' > scripts/record-releases
+		echo 'echo "$1" > recorded; [ -z "$FAIL" ]' > scripts/record-releases
 		git init -q; git add .; git -c user.name=test -c user.email=test@example.com commit -qm release; git rev-parse HEAD`)[:7]
 
 	if got := sh("! scripts/start-next-version " + version.Number + " 2>&1; git status --porcelain"); !strings.HasSuffix(got, "not "+version.Number) {
 		t.Errorf("with the current version, the script printed %q, want a refusal and no change", got)
 	}
-	sh("scripts/start-next-version v99.0.0")
+	if got := sh("! FAIL=1 scripts/start-next-version v99.0.0 2>&1"); !strings.Contains(got, "git reset --hard") {
+		t.Errorf("after a failed recording, the script printed %q, want the command that undoes its edits", got)
+	}
+	sh("git reset --hard; git clean -fd; scripts/start-next-version v99.0.0")
 	for file, want := range map[string]string{
 		"recorded":                            commit,
 		"CHANGELOG.md":                        "## v99.0.0\n\nNot released yet.\n\n## " + version.Number + "\n\nReleased as commit " + commit,
@@ -94,5 +99,8 @@ func TestStartNextVersionMarksTheReleaseAndRaisesTheVersion(t *testing.T) {
 	packages := "clients/java clients/python/pyproject.toml clients/typescript/package*.json deploy examples/spring-billing internal/version"
 	if left := sh("git grep -F " + version.Number[1:] + " -- " + packages + " || true"); left != "" {
 		t.Errorf("these lines keep the released version:\n%s", left)
+	}
+	if left := sh("git grep -E '(highwater:|tag=)" + version.Number + "' -- '*.md' || true"); left != "" {
+		t.Errorf("these pages name the released image:\n%s", left)
 	}
 }
