@@ -54,7 +54,7 @@ type batch struct {
 	done   chan struct{} // closed when the calls have their results
 	split  bool          // set before done closes: nothing was applied, and each call must be sent alone
 
-	// Guarded by batcher.mu.
+	// batcher.mu guards due, calls, size, callers and closed.
 	due     time.Duration // when flush fires, on the client's clock
 	calls   []*call
 	size    int  // the total size of the encoded calls, in bytes
@@ -167,8 +167,9 @@ func (q *batcher) join(c *Client, one *call) *batch {
 		b.flush.Reset(0)
 		b = nil
 		if delay == minQueueDelay {
-			// Send the next batch without waiting for the previous request. It then reaches the leader at about the same time
-			// as the full batch, and the two can share a Raft log entry.
+			// The batch is full. Unless calls may be delayed for longer than usual, as on a slow cluster, let the next
+			// batch leave without waiting for the full batch's response. The two then reach the leader at about the
+			// same time, and can share a Raft log entry.
 			q.previous = nil
 		}
 	}

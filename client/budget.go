@@ -10,7 +10,7 @@ type budget struct {
 	// position in the queue.
 	waits int
 
-	// The limits below apply to each route, which is one address of an endpoint.
+	// waitConnections, shortConnections and ordinaryRequests are limits for each address of an endpoint.
 	waitConnections  int
 	shortConnections int
 	ordinaryRequests int // the limit on requests other than waiting acquires, renewals and releases

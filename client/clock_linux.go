@@ -11,7 +11,7 @@ func systemClock() time.Duration {
 	const clockBoottime = 7
 	var ts syscall.Timespec
 	_, _, errno := syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, clockBoottime, uintptr(unsafe.Pointer(&ts)), 0)
-	if errno != 0 { // a sandbox without this clock
+	if errno != 0 { // some sandboxes lack CLOCK_BOOTTIME
 		return wallClock()
 	}
 	return time.Duration(ts.Nano())

@@ -73,10 +73,10 @@ func (c *Client) Events(ctx context.Context, r EventsRequest, began func(lease.E
 	}
 }
 
-// errStopped means that the consumer has left the loop.
+// errStopped means that the caller has broken out of its loop over Events.
 var errStopped = errors.New("stopped")
 
-// isTransient reports whether the same request may succeed later.
+// isTransient reports whether a request that failed with err may succeed if it is sent again later.
 func isTransient(err error) bool {
 	return errors.Is(err, lease.ErrNoLeader) || errors.Is(err, lease.ErrOutcomeUnknown) ||
 		errors.Is(err, lease.ErrTooBusy)

@@ -51,7 +51,8 @@ func (k *keeper) start() error {
 	return nil
 }
 
-// renewLateGrant tries until the grant is renewed or lost. It fails if the API key is refused.
+// renewLateGrant renews a new grant that has little of its TTL left, and retries until it is renewed or lost. It fails
+// if the API key is refused.
 func (k *keeper) renewLateGrant() error {
 	ctx, cancel := context.WithTimeout(k.ctx, k.ttl/2)
 	defer cancel()

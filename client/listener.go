@@ -30,9 +30,9 @@ const (
 type Event struct {
 	Kind      EventKind
 	Endpoint  string          // the endpoint of a retry or a failover
-	Resource  string          // the resource of a lease that is late or lost
-	Token     lease.Token     // the token of a lease that is late or lost
-	Session   lease.SessionID // the ID of a session that is late or lost
+	Resource  string          // the resource of a lease that is lost, or whose renewal is late
+	Token     lease.Token     // the token of a lease that is lost, or whose renewal is late
+	Session   lease.SessionID // the ID of a session that is lost, or whose renewal is late
 	Remaining time.Duration   // the time until the deadline, with a late renewal
 	Cause     error
 	Dropped   int // how many events before this one were discarded because the listener was slow

@@ -48,7 +48,8 @@ func (c *Client) explainRefusal(ctx context.Context, resource string, reservatio
 	if reservation == 0 || !ok || refusal.Code != lease.CodeLeaseHeld || refusal.Reason != lease.ReasonMinHold {
 		return err
 	}
-	_, unheld := c.Get(ctx, resource) // only Get's error names the token of a minimum hold
+	// Ask which lease the minimum hold belongs to. The acquire's error omits that token, but Get's error has it.
+	_, unheld := c.Get(ctx, resource)
 	state, ok := errors.AsType[*lease.Error](unheld)
 	if !ok || state.Code != lease.CodeNotHeld {
 		return cmp.Or(unheld, err)

@@ -102,8 +102,8 @@ func (a *retrier[T]) runInline() (T, error) {
 		defer time.AfterFunc(timeout-(a.client.now()-at.Sent), func() { cancel(context.DeadlineExceeded) }).Stop()
 		h.value, h.err = a.run(h.first)
 	}
-	// Hand over to a.run when the next attempt is due, and after HedgeDelay at the latest, because only a.run notices
-	// that the client has been closed.
+	// If this attempt is slow, start a.run in the background to manage the retries. Do so when the next attempt is due,
+	// and after HedgeDelay at the latest, because only a.run notices that the client has been closed.
 	slow := time.AfterFunc(min(a.call.Due-at.Sent, timeout, policy.HedgeDelay), takeOver)
 	got := a.attempt(ctx, at)
 	prompt := slow.Stop()

@@ -36,7 +36,7 @@ type router struct {
 	current      atomic.Pointer[[]*route]
 	dialer       *connect.Dialer
 	urls         []*url.URL // the parsed endpoints
-	onlyName     string     // set if the client can fail over only among the addresses of this name
+	onlyName     string     // the only endpoint's host name, if failover depends on that name's addresses
 	firstContact sync.Once
 
 	mu    sync.Mutex
@@ -165,8 +165,8 @@ func (c *Client) eachPool(do func(*connect.Pool)) {
 	}
 }
 
-// warnedNames has the host names about which any client has warned. It is global because the command line creates many
-// clients.
+// warnedNames has the host names about which warnOfUnusedAddresses has warned. It is global because the command line
+// creates many clients, which should warn only once between them.
 var warnedNames sync.Map
 
 // warnOfUnusedAddresses warns once if the only endpoint's name has the addresses of several machines, among which

@@ -29,7 +29,7 @@ type schedule struct {
 	first   int      // the endpoint of the first attempt
 	closing bool     // the client is closed: no attempt follows
 	latest  *failure // the most recent failure
-	best    *failure // the most informative failure
+	best    *failure // the failure to report: a node's error is preferred to a network error
 }
 
 // now returns the time on the policy's clock.
@@ -150,7 +150,7 @@ func (s *schedule) stop() { s.call.Due = policy.Never }
 func (s *schedule) giveUp() *lease.Error {
 	s.call.GiveUp(s.client.now())
 	switch {
-	case s.best == nil: // no attempt has started, because the pacer was holding the request back
+	case s.best == nil: // no attempt has started, because other acquires were ahead of it in the client
 		return notApplied("request not sent").err
 	case !s.call.InDoubt():
 	case s.call.Refused():

@@ -93,7 +93,8 @@ func (d *Dialer) LookUp(name string) {
 	}
 }
 
-// Addresses returns the known addresses of a name, by slot. The caller must not modify them.
+// Addresses returns the known IP addresses of a host name. Where possible, an address keeps its index from one lookup
+// to the next. The caller must not modify the result.
 func (d *Dialer) Addresses(name string) []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -160,8 +161,8 @@ func (d *Dialer) resolve(ctx context.Context, name string, slot int) ([]string, 
 	if h.addresses == nil {
 		return nil, cmp.Or[error](err, &net.DNSError{Err: "no addresses", Name: name})
 	}
-	// Try the slot's own address first, and then the others in descending order. A failover uses the next higher slot, so
-	// falling back to that slot's address would make both attempts reach the same node.
+	// Try the address at index slot first, and then the others in descending order. A failover uses the next higher
+	// index, so falling back to that address would make both attempts reach the same node.
 	next := slot%len(h.addresses) + 1
 	addresses := slices.Concat(h.addresses[next:], h.addresses[:next])
 	slices.Reverse(addresses)
@@ -189,7 +190,8 @@ func (d *Dialer) refresh(ctx context.Context, name string) (*host, *lookup) {
 		return h, h.running
 	}
 	if !ended {
-		ctx = d.life // a slow lookup must outlast the connection that started it
+		// Use the Dialer's context, so that a slow lookup continues after the dial that started it has ended.
+		ctx = d.life
 	}
 	query := &lookup{began: time.Now(), done: make(chan struct{})}
 	h.running = query

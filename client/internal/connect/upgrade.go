@@ -27,7 +27,8 @@ func at(endpoint *url.URL, path string) *url.URL {
 	return &url.URL{Scheme: endpoint.Scheme, Host: endpoint.Host, Path: path}
 }
 
-// upgrade turns one of the pool's HTTP connections into a socket. A refusal leaves the connection in the pool.
+// upgrade turns one of the pool's HTTP connections into a WebSocket. If the node refuses, the connection stays in the
+// pool.
 func (p *Pool) upgrade(ctx context.Context, endpoint *url.URL, authorization string) (*socket, error) {
 	h := &handshake{ctx: ctx, pool: p, url: at(endpoint, wire.SocketPath), authorization: authorization}
 	resp, _, err := h.send(http.MethodHead, http.Header{protocolHeader: {wire.SocketProtocol}})

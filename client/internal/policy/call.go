@@ -61,7 +61,8 @@ type Call struct {
 	inDoubt  bool // an attempt that has ended may have been applied
 	refused  bool // the call has ended with its latest failure, without waiting for its open attempts
 
-	// The following fields are reset when a node confirms that the waiting acquire is queued.
+	// This group of fields tracks the failures since the call began, or since a node last confirmed that the waiting
+	// acquire is queued.
 	since       time.Duration
 	failovers   int
 	refusals    int   // the number of Busy responses and 401s
@@ -78,7 +79,8 @@ func (c *Cluster) Begin(now time.Duration, r Request) Call {
 	return Call{Request: r, Due: now, cluster: c, began: now, since: now, newest: Attempt{Endpoint: c.Preferred()}}
 }
 
-// Start returns the attempt to send now, or false if it is postponed. Either way it moves Due.
+// Start returns the attempt to send now, or false if that attempt is postponed. In both cases it sets Due to the time
+// at which to call Start again.
 func (c *Call) Start(now time.Duration) (Attempt, bool) {
 	h, endpoints := c.cluster.current(now), c.cluster.size()
 	a := Attempt{Number: c.newest.Number + 1, Endpoint: c.newest.Endpoint, Sent: now}
@@ -198,7 +200,8 @@ func (c *Call) final(now time.Duration, o Outcome) bool {
 		// each node, because the limit on waiters is per node.
 		return !c.InDoubt() && (c.Kind != Wait || c.refusals >= max(c.cluster.size(), minNodes))
 	case KeyUnknown, KeyRefused:
-		// Whether every endpoint has had a try since the first 401, after which an API key's file is read again.
+		// Whether every endpoint has had an attempt since the first 401. The first 401 itself does not count, because
+		// an API key from a file is read again after it, and may have changed.
 		triedAll := c.refusals > c.cluster.size()
 		// If only a minority of the endpoints has refused the API key, keep trying. The others may accept the key, but be
 		// unable to respond while they elect a leader.
@@ -216,7 +219,7 @@ func (c *Call) mayBeQueued() bool {
 	return c.Kind == Wait && slices.ContainsFunc(c.open, func(a Attempt) bool { return !slices.Contains(c.refusers, a.Endpoint) })
 }
 
-// pause returns the time between two rounds of endpoints.
+// pause returns how long to wait before the endpoints are tried again, after each has failed.
 func (c *Call) pause(now time.Duration) time.Duration {
 	random := c.cluster.random()
 	limit := scale(min(c.share(8), time.Hour), 1-random/4)

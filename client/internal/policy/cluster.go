@@ -46,7 +46,7 @@ type Cluster struct {
 	// it also spaces out the early failovers during a long slowdown.
 	slowSince time.Duration
 	sampled   time.Duration // when the latency last changed
-	charged   time.Duration // when a call last failed
+	charged   time.Duration // when a failed call last took from the retry budget
 	lastWrite time.Duration // when an attempt of a write last began
 	// lastProbe is when the client last sent a write that would probably miss its deadline, to find out whether the
 	// cluster is fast again. It is reset once that write, or a later call, gets a final response.

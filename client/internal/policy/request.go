@@ -8,7 +8,7 @@ type Kind string
 // The kinds of calls.
 const (
 	Read    Kind = "read"
-	Write   Kind = "write"   // any write that is not listed below
+	Write   Kind = "write"   // any write that is not a Wait, Renewal or Release
 	Wait    Kind = "wait"    // an acquire that may queue
 	Renewal Kind = "renewal" // a renewal of leases or of a session
 	Release Kind = "release" // a release, or the withdrawal of an acquire

@@ -33,8 +33,8 @@ export class Cancellation {
   }
 }
 
-// Many calls can share one shutdown signal. Node.js warns about more than ten listeners, so the calls share one
-// listener too.
+// The callbacks of each signal, which share one event listener. Many calls can use the same shutdown signal, and
+// Node.js warns if a signal has more than ten listeners.
 const callbacks = new WeakMap<AbortSignal, Set<() => void>>();
 
 function notify(this: AbortSignal): void {

@@ -109,7 +109,10 @@ export class Acquirer {
     }
   }
 
-  /** Repeats an acquire without a wait, which leaves the queue, or returns a grant for the caller to release. */
+  /**
+   * Undoes an acquire by repeating it without a wait. If the acquire is queued, that removes it from the queue. If it
+   * was granted, this returns the grant for the caller to release.
+   */
   private withdraw(request: Request<api.Grant | HighwaterError>): Promise<api.Grant | undefined> {
     return this.cluster.send({ ...request, kind: "release", waitMs: 0 }, { timeoutMs: CLEANUP_TIMEOUT_MS })
       .then((result) => result instanceof HighwaterError ? undefined : result, () => undefined);

@@ -20,7 +20,7 @@ type LookupCallback = (error: Error | null, result: string | Address[], family?:
 export type Lookup = (name: string, options: { all?: boolean }, callback: LookupCallback) => void;
 
 interface Entry {
-  /** The addresses from the last successful lookup, by slot. */
+  /** The addresses from the last successful lookup. Where possible, each keeps its index from the lookup before. */
   addresses?: string[];
   /** Why the last lookup failed. */
   error?: Error | null;
@@ -87,7 +87,7 @@ export class AddressBook {
     return this.entries.get(name)?.running;
   }
 
-  /** Returns the known addresses of a name, by slot. */
+  /** Returns the known addresses of a name. Where possible, each keeps its index from one lookup to the next. */
   of(name: string): readonly string[] {
     return this.entries.get(name)?.addresses ?? [];
   }
@@ -101,7 +101,7 @@ export class AddressBook {
     return name !== "localhost" && Math.max(v6, addresses.length - v6) > 1;
   }
 
-  /** Gives slot 0 to an address, if the name has it. */
+  /** Moves an address to the front of the name's known addresses, if it is among them. */
   putFirst(name: string, address: string): void {
     moveTo(this.entries.get(name)?.addresses ?? [], 0, address);
   }

@@ -416,7 +416,8 @@ export class Client {
         const ended = !lease.held() && !(error instanceof StaleToken);
         if (!await release() || ended) return new Unused(error);
       } else if ((error as Error | undefined)?.name === "AbortError") {
-        lease.check(); // throw the signal's reason, which Node's APIs wrap in an AbortError
+        // If the lease's signal caused the AbortError, throw the signal's reason, which Node's APIs wrap in it.
+        lease.check();
       }
       throw error;
     } finally {

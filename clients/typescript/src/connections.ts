@@ -25,7 +25,7 @@ export class Attempt {
   observed = false;
   private abandon?: () => void;
 
-  /** `slot` chooses among the addresses of the endpoint's name. */
+  /** `slot` is the index of the IP address to use, among the addresses of the endpoint's host name. */
   constructor(readonly slot = 0) {}
 
   /** Abandons the request. */
@@ -177,7 +177,7 @@ class Pool {
   private newAgent(): http.Agent {
     const options = {
       keepAlive: true, timeout: IDLE_MS, maxFreeSockets: MAX_IDLE, lookup: this.lookup,
-      autoSelectFamily: true, // tries every address
+      autoSelectFamily: true, // tries every IP address of the host name, not only the first
     };
     if (!this.secure) return new http.Agent(options);
     return this.tls ? reloadingAgent(options, this.tls) : new https.Agent(options);

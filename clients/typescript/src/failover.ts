@@ -150,7 +150,7 @@ class Call<T> {
   private firstEndpoint = 0;
   private position = 0; // the position in the resource's queue, or 0 until a node has confirmed that it is queued
   private latest?: HighwaterError;
-  private best?: HighwaterError; // the most informative error
+  private best?: HighwaterError; // the error to report: a node's is preferred to a network error
 
   constructor(
     private readonly cluster: Cluster, private readonly request: Request<T>, private readonly options: SendOptions,
@@ -209,7 +209,7 @@ class Call<T> {
     const { cluster, request } = this, { endpoint, slot } = cluster.route(plan), waits = request.kind === "wait";
     if (plan.reconnect) cluster.transport.network.suspect();
     if (plan.retry) cluster.events.emit({ kind: "retry", endpoint, cause: plan.hedge ? undefined : this.latest });
-    // Close the second oldest attempt. The oldest stays open, in case the cluster is only slow.
+    // At the limit of open attempts, close the second oldest. The oldest stays open, in case the cluster is only slow.
     if (waits && this.open.size >= MAX_OPEN_WAITING) [...this.open.keys()][1].close();
 
     const attempt = new Attempt(slot), maxMs = waits ? MAX_WAIT_ATTEMPT_MS : MAX_ATTEMPT_MS;

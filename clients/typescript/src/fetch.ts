@@ -160,8 +160,8 @@ function isDenial({ status }: Response): boolean {
 async function viaFetch(base: string, { method, path, headers, body }: Message, attempt: Attempt): Promise<Response> {
   const controller = new AbortController();
   attempt.onClose(() => controller.abort());
-  // With any other values of `redirect` and `window`, fetch copies each request and its body in case it has to be sent
-  // again.
+  // These values of `redirect` and `window` save a copy. With any others, fetch copies each request and its body, in
+  // case it has to send them again.
   const response = await fetch(base + path, {
     method, headers: { ...headers }, body, signal: controller.signal, redirect: "error", window: null,
   });

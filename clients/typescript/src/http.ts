@@ -77,7 +77,7 @@ export class Transport {
       const refusal = fromProblem(JSON.parse(text));
       if (refusal) return this.classify(refusal, response);
     } catch {
-      // A body that cannot be decoded is reported below, as not coming from a node.
+      // A body that cannot be decoded is treated as a response that did not come from a node.
     }
     // Except after a 3xx or 4xx, the outcome is unknown: a proxy may have forwarded the request before it failed.
     const kind = status >= 300 && status < 500 ? Unavailable : OutcomeUnknown;
@@ -130,7 +130,8 @@ function notFromNode(error: Unavailable, response?: Response): Failure {
 function retryAfterMs(response?: Response): number {
   const text = response?.header("retry-after")?.trim() ?? "";
   if (/^\d+$/.test(text)) return boundedMs(1000 * Number(text));
-  if (!text.endsWith(" GMT")) return 0; // Date.parse finds a date in almost any text
+  // Accept only an HTTP date, because Date.parse finds a date in almost any text.
+  if (!text.endsWith(" GMT")) return 0;
   return boundedMs(Date.parse(text) - (Date.parse(response?.header("date") ?? "") || steadyUnixMs()));
 }
 

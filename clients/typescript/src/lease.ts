@@ -137,7 +137,8 @@ export class Lease {
   private newController(): AbortController {
     const controller = new AbortController();
     if (this.reason) controller.abort(this.reason());
-    // No timer fires while the event loop is blocked, so reading the signal must consult the clock.
+    // Make each read of the signal check the clock. No timer fires while the event loop is blocked, so the signal could
+    // otherwise look unaborted after the lease has expired.
     for (const property of ["aborted", "reason", "throwIfAborted"]) {
       Object.defineProperty(controller.signal, property, {
         get: (): unknown => {

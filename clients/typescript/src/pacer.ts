@@ -13,7 +13,10 @@ export class Pacer {
   private readonly continuing = new Set<() => void>();
   private readonly fresh = new Set<() => void>();
 
-  /** Calls `start` now or in a later turn of the event loop. A `continuing` wait goes before new waits. */
+  /**
+   * Calls `start` now or in a later turn of the event loop. `continuing` marks a waiting acquire that is being resent,
+   * which goes before new acquires.
+   */
   enter(start: () => void, continuing: boolean): void {
     (continuing ? this.continuing : this.fresh).add(start);
     this.admit();

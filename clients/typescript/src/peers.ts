@@ -43,7 +43,8 @@ function observe(): void {
     next = peerFor(connectParams);
     const connection = latest = { tunnelled: false };
     void Promise.resolve().then(() => {
-      next = undefined; // fetch creates its socket at once, so a later socket belongs to another library
+      // fetch creates its socket synchronously, so stop expecting it. A later socket belongs to another library.
+      next = undefined;
       if (!connection.tunnelled) for (const notify of connecting) notify(connectParams.hostname);
     });
   });

@@ -91,7 +91,8 @@ export class Schedule {
   private failOver = false; // the next attempt goes to the next endpoint
   private avoided = false; // whether this call has failed over, so that the endpoint that responds becomes preferred
 
-  // The fields below are reset when a node confirms that a waiting acquire is queued.
+  // This group of fields tracks the failures since the call began, or since a node last confirmed
+  // that the waiting acquire is queued.
   private since: number;
   private failovers = 0;
   private refusals = 0; // the number of "busy" responses and 401s
@@ -114,7 +115,10 @@ export class Schedule {
     this.newest = { number: 0, endpoint: health.preferred, sent: began };
   }
 
-  /** Returns the attempt to send now, or undefined if it is postponed. Either way it moves `due`. */
+  /**
+   * Returns the attempt to send now, or undefined if that attempt is postponed. In both cases it sets `due` to the time
+   * at which to call this method again.
+   */
   start(now: number): Plan | undefined {
     const { health, kind, newest } = this, condition = health.current(now);
     const plan: Plan = { number: newest.number + 1, endpoint: newest.endpoint, sent: now };
@@ -163,8 +167,8 @@ export class Schedule {
 
     if (this.final(now, outcome)) {
       this.due = Infinity;
-      // End a read, or a wait whose key was refused, without awaiting the open attempts. A read has no outcome to
-      // learn, and a waiter without a valid key could not renew its lease.
+      // End a read, or a waiting acquire whose API key was refused, without awaiting its other open attempts. A read
+      // has no outcome to learn, and a waiter without a valid API key could not renew its lease.
       const blamesKey = ["denied", "key-unknown", "key-refused"].includes(outcome);
       this.refused = this.kind === "read" || (this.kind === "wait" && blamesKey);
     } else if (outcome === "queued") {
@@ -230,7 +234,8 @@ export class Schedule {
         return !this.inDoubt && (!waits || this.refusals >= Math.max(endpoints, MIN_NODES));
       case "key-unknown":
       case "key-refused": {
-        // Whether every endpoint has had a try since the first 401, after which an API key's file is read again.
+        // Whether every endpoint has had an attempt since the first 401. The first 401 itself does not count, because
+        // an API key from a file is read again after it, and may have changed.
         const triedAll = this.refusals > endpoints;
         // If only a minority of the endpoints has sent a 401, keep trying. The others may accept the API key, but be
         // unable to respond while they elect a leader.

@@ -47,7 +47,7 @@ function baseUrl(endpoint: string): string {
     const url = new URL(endpoint);
     if (/^https?:\/\/[^?#]+$/i.test(endpoint) && !/^\/v1\/*$/.test(url.pathname)) return url.href.replace(/\/+$/, "");
   } catch {
-    // An invalid URL gets the BadRequest below.
+    // The URL cannot be parsed, which is reported with the same BadRequest as any other invalid endpoint.
   }
   throw new BadRequest(`endpoints must be base URLs like http://127.0.0.1:8400, not ${JSON.stringify(endpoint)}`);
 }

@@ -46,7 +46,10 @@ export class TestClient extends Client {
     return new MemoryCluster();
   }
 
-  /** @internal Reports a lease that was revoked between its grant and its callback, when `tell` could not find it. */
+  /**
+   * @internal Reports a revocation that came between the lease's grant and its callback. The client had not registered
+   * the lease then, so the revocation could not reach its holder.
+   */
   protected override starting({ resource, token }: Lease): void {
     if (!this.memory.find(resource, token)) this.tell(resource, token);
   }
@@ -55,7 +58,7 @@ export class TestClient extends Client {
     return this.cluster as MemoryCluster;
   }
 
-  /** Tells the holders of the resource, up to the given token, that their leases are revoked, as a renewal would. */
+  /** Marks the resource's leases with tokens up to `token` as revoked, as their next renewal would. */
   private tell(resource: string, token: number): void {
     for (const lease of [...this.renewer.leases, this.rivals.get(resource)]) {
       if (lease?.resource === resource && lease.token <= token) lease.renewed(fromProblem(REVOKED) as HighwaterError);

@@ -69,7 +69,10 @@ export class WaitRoom {
     return refreshInterval(this.turns.size);
   }
 
-  /** Adds a wait to the end of the line that `key` names, and returns its ticket. The caller must call `leave`. */
+  /**
+   * Adds a waiting acquire to the client's local queue for the resource or pool that `key` identifies, and returns its
+   * ticket. The caller must call `leave`.
+   */
   enter(key: string): Ticket {
     const line = this.lines.get(key) ?? { key, admitted: 0, waiting: new Set() };
     const ticket = new Ticket(line);
@@ -90,10 +93,14 @@ export class WaitRoom {
     this.update(line);
     if (line.admitted) return;
     if (!line.waiting.size) this.lines.delete(line.key);
-    else if (wasFirst) first(line.waiting).wake?.(); // the line's new first wait must start to poll the cluster
+    // No acquire for this resource is at the cluster now, so wake the oldest one to start polling.
+    else if (wasFirst) first(line.waiting).wake?.();
   }
 
-  /** Admits as many waits as the limit allows, after a wait has entered or left a line. */
+  /**
+   * Lets locally queued acquires join the cluster's queues until the limit on waiting acquires is reached. Call it
+   * after an acquire has entered or left one resource's local queue.
+   */
   private update(changed: Line): void {
     const places = this.places ??= shareOfFiles(FILES_PER_WAIT);
     this.updateTurn(changed, places);

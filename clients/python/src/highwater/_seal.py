@@ -47,7 +47,10 @@ def _packages(target: object) -> set[str]:
 
 
 async def acquire[L: BaseLease](hold: Hold[L], sealers: list[Sealer], task: asyncio.Task[Any] | None) -> L:
-    """Return a lease that is sealed and still held. Without a task, this blocks instead of suspending."""
+    """Acquire a lease, seal it with each sealer, and return it while it is still held.
+
+    `task` is the caller's asyncio task. If it is None, this coroutine blocks instead of suspending.
+    """
     failure, attempt = None, None
     while True:
         job, pending = hold.acquire(failure), sealers.copy()

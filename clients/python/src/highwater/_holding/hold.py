@@ -321,10 +321,12 @@ class Hold[L: BaseLease]:
                 return None
             return await self._withdraw(min(timeout, CLEANUP_TIMEOUT))
         if self._key == "unanswered" and isinstance(self._task.exception(), OutcomeUnknown) and not self._has_min_hold:
-            # The withdrawal continues in the background after this timeout.
+            # The acquire may have been granted, so withdraw it. Wait only briefly: after this timeout, the withdrawal
+            # continues in the background.
             await asyncio.wait([spawn(self._withdraw(self._timeout))], timeout=CLOSED_TIMEOUT)
             return None
-        if lease := self._lease:  # the acquire may have created the lease after close was called
+        # Mark the lease as released here too, because the acquire may have created it after `close` was called.
+        if lease := self._lease:
             lease._release()
             if not lease._cause and not lease._has_run_out() and lease._claims.open():
                 release = partial(self._release_grant, self._timeout)
@@ -333,7 +335,11 @@ class Hold[L: BaseLease]:
         return await self._release_grant(timeout)
 
     async def _withdraw(self, timeout: float) -> HighwaterError | None:
-        """Repeat the acquire without a wait, which leaves the queue or reveals a grant. Release any such grant."""
+        """Undo the acquire by repeating it without a wait.
+
+        If the acquire is queued, that removes it from the queue. If it was granted, the response has the grant, which
+        is then released.
+        """
         with contextlib.suppress(HighwaterError):
             self._grant = await self._ask(replace(self._request, kind="release", wait=0), timeout)
         return await self._release_grant(timeout)

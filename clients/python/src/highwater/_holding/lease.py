@@ -138,7 +138,8 @@ class AsyncLease(BaseLease):
         self.ended: asyncio.Event = _AsyncEvent(self._has_ended)
         """Is set when the lease is lost or the block ends. A task that can outlive the block should watch it."""
         self._loop = loop
-        self._on_loss = weakref.ref(on_loss)  # a strong reference would keep an abandoned block from being collected
+        # Keep only a weak reference, so that an `async with` block that was abandoned can be garbage collected.
+        self._on_loss = weakref.ref(on_loss)
 
     def _notify(self) -> None:
         with contextlib.suppress(RuntimeError):  # the holder's loop is closed

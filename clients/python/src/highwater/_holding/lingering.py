@@ -153,7 +153,7 @@ def around_caller(name: str, holder: str, targets: Callable[[], list[object]]) -
 
 
 async def settle(name: str, runtime: Runtime, key: Hashable = None, own: Collection[Lingering] = ()) -> Lease | None:
-    """Before a new hold on `name`, deal with the leases that earlier holds have left to open transactions.
+    """Before a new hold on `name`, release or reuse the leases that earlier holds have kept for open transactions.
 
     Release those whose transactions have ended. `own` has the leases that the caller's own transaction keeps. If one of
     them was acquired on the terms in `key` and is still held, return it for the new hold to reuse.

@@ -92,8 +92,8 @@ class Renewer:
 
     async def _renew(self, leases: list[BaseLease]) -> None:
         grants = [lease._grant for lease in leases]
-        # Retry until the last lease of the batch would be lost. Cap that by the batch's shortest TTL, so that a slow
-        # batch does not keep a short lease from its next renewal.
+        # Keep retrying until even the batch's longest-lived lease would be lost. But stop before the lease with the
+        # shortest TTL could be lost, so that a slow batch does not keep that lease from its next renewal.
         pace = min((DUE - MARGIN) * min(grant.ttl for grant in grants), MAX_ATTEMPT)
         timeout = min(max(TICK, *map(_usable, grants)), pace)
         try:

@@ -30,7 +30,8 @@ class Attempt:
         task: asyncio.Task[object] | None,
     ) -> None:
         self.is_final = False  # whether a failure must reach the application instead of being retried
-        self.is_empty_block = False  # whether the seal is a fenced block, which is entered and left at once
+        # Whether the seal function has returned a fenced block, which is entered and left at once to commit the token.
+        self.is_empty_block = False
         self._resource, self._limit, self._deadline = resource, limit, now() + limit
         self._release, self._is_closed = release, is_closed
         self._task, self._cancellations = task, task.cancelling() if task else 0
@@ -121,7 +122,7 @@ def using(find_socket: Callable[[], int | None]) -> Iterator[None]:
     if attempt and (error := attempt._end.get("error")):
         raise Unavailable(str(error))
     if attempt and (descriptor := find_socket()) is not None:
-        with suppress(OSError):  # the driver will report its broken connection
+        with suppress(OSError):  # fails if the connection is broken, which the driver will report itself
             attempt._sockets[key] = _socket.dup(descriptor)
     try:
         yield

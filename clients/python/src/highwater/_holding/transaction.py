@@ -59,7 +59,8 @@ class Transaction:
         if not self._fate:
             try:
                 fate = self._poll()
-            except Exception:  # a driver raises if its connection is closed
+            except Exception:
+                # A driver raises if its connection is closed, and cannot then say how the transaction ended.
                 fate = "unknown"
             if fate:
                 self.end(fate)
@@ -153,7 +154,8 @@ class Claims:
 
     # The transactions that presented the token and are still open, or whose lost writes have not been reported.
     transactions: list[Transaction] = field(default_factory=list)
-    inherited: list[Transaction] = field(default_factory=list)  # the transactions that were open when this hold began
+    # The transactions in which an earlier hold presented the token, and that were open when this hold reused the lease.
+    inherited: list[Transaction] = field(default_factory=list)
     # The lease's last commit in each database. On PostgreSQL, the value is the transaction's ID.
     commits: dict[object, int] = field(default_factory=dict)
     # The MySQL connections and sessions through which the token has been committed.

@@ -24,18 +24,18 @@ def _reader(*paths: str) -> Callable[[Any], Any]:
     return read
 
 
-# psycopg 3 and asyncpg
+# Private attributes of psycopg 3, asyncpg and PyMySQL
 open_managers = _reader("_num_transactions")
 asyncpg_transaction, asyncpg_state, asyncpg_managed = map(_reader, ("_top_xact", "_state.name", "_managed"))
 asyncpg_transport, pymysql_socket = _reader("_transport"), _reader("_sock")
 pymysql_was_closed = _reader("_closed")
 # MariaDB's connector. Its public `socket` closes the descriptor when the socket object is garbage collected.
 mariadb_was_closed, mariadb_get_descriptor = _reader("_closed"), _reader("_get_socket")
-# MySQL's connector
+# Private attributes of MySQL's connector
 connector_pooled, connector_socket = _reader("_cnx"), _reader("_socket.sock")
-# Django
+# A private attribute of Django
 test_state = _reader("_TestState")
-# SQLAlchemy
+# Private attributes of SQLAlchemy
 entered_transaction = _reader("_trans_context_manager")  # the transaction that a `with` statement will end
 # A session transaction's connections, each with its transaction and whether the session commits that transaction.
 joined_connections = _reader("_connections")
@@ -81,7 +81,8 @@ def on_checkin(pooled: Any, callback: Callable[[Any], None]) -> None:
     The call comes after the pool's rollback, and before the connection is reused. SQLAlchemy uses the same private hook
     to reset an isolation level. A public event listener would have to be added to the application's whole pool.
     """
-    if record := _reader("_connection_record")(pooled):  # a detached connection has no record
+    # A connection that was detached from its pool has no pool record, and never returns to the pool.
+    if record := _reader("_connection_record")(pooled):
         callbacks = _reader("finalize_callback")(record)
         if callback not in callbacks:
             callbacks.append(callback)

@@ -50,7 +50,8 @@ async def may_be_pending(block: Block, guard: Guard, failure: BaseException) -> 
     # The rollback failed because the savepoint is gone, so its transaction has ended. The block may have begun another
     # transaction since, and made changes in it.
     if block.committed_inside:
-        # The block's error already says that writes may be committed, and the application will end the new transaction.
+        # Leave the connection open. The block's error already says that writes may be committed, and the application
+        # will end any transaction that the block has begun.
         return False
     with suppress(Exception):  # an ORM can refuse statements until the application has rolled back
         return not isinstance(guard, MySQL) or await has_begun(guard.query)
@@ -63,8 +64,8 @@ def left_behind() -> Refusal:
 
 def is_idle(driver: Any) -> bool:
     """Report whether the driver knows that it is outside a transaction. MySQL's drivers do not know after an error."""
-    if hasattr(driver, "executescript"):  # sqlite3
+    if hasattr(driver, "executescript"):  # only sqlite3 has this method
         return not driver.in_transaction
-    if hasattr(driver, "fetchrow"):  # asyncpg
+    if hasattr(driver, "fetchrow"):  # only asyncpg has this method
         return not driver.is_in_transaction()
     return getattr(getattr(driver, "info", None), "transaction_status", None) == _IDLE

@@ -60,7 +60,9 @@ class Caller:
     def is_current(self) -> bool:
         try:
             _probe.reset(self._token)
-        except (ValueError, RuntimeError):  # RuntimeError if the token's own context has just reset it
+        except (ValueError, RuntimeError):
+            # ValueError means that this is another context. RuntimeError means that the creator's context has just
+            # reset the ContextVar token, and so this is another context too.
             return False
         self._token = _probe.set(None)
         return True

@@ -28,7 +28,7 @@ class ClientEvent:
     """
 
     kind: Literal["retry", "failover", "late-renewal", "loss"]
-    """Which of the events above this is."""
+    """The kind of event. The class's docstring describes each kind."""
     endpoint: str | None = None
     """For retry and failover: the URL of the endpoint."""
     resource: str | None = None
@@ -59,7 +59,7 @@ class Events:
         self._reports: deque[tuple[int, str]] = deque()
         self._listener = listener
         self._failed = False
-        self._lock = native.new_lock()  # guards the fields below
+        self._lock = native.new_lock()  # guards _queue, _dropped and _delivering
         self._queue: deque[ClientEvent] = deque(maxlen=MAX_QUEUED)
         self._dropped = 0
         self._delivering = False

@@ -180,7 +180,7 @@ class _Call[T]:
         self.woken: asyncio.Future[None] | None = None
         self.position = 0  # the position in the resource's queue, or 0 until a node has confirmed that it is queued
         self.latest: HighwaterError | None = None
-        self.best: HighwaterError | None = None  # the most informative error
+        self.best: HighwaterError | None = None  # the error to report: a node's is preferred to a network error
 
     async def run(self) -> T:
         linger = False
@@ -263,7 +263,8 @@ class _Call[T]:
         if plan.retry:
             cluster.events.emit(ClientEvent("retry", pool.base, cause=None if plan.hedge else copy.copy(self.latest)))
         if self.request.kind == "wait" and len(self.open) >= MAX_OPEN_WAITING:
-            # End the second oldest attempt. The oldest stays open, in case the cluster is only slow.
+            # At the limit of open attempts, end the second oldest. The oldest stays open, in case the cluster is only
+            # slow.
             list(self.open)[1].time_out()
         self.open[Attempt(pool, self.request, self.max_wait(plan), self.finished)] = plan
         self.lane.attempts += 1

@@ -42,7 +42,7 @@ class Request[T]:
     queues: bool = False  # whether the node is asked to wait; otherwise `wait` only prolongs the client's retries
 
     def content(self, max_wait: float = MAX_WAIT) -> bytes:
-        """Encode the body, asking for what is left of the wait."""
+        """Encode the body. For an acquire that queues, set `wait_ms` to the time left to wait, at most `max_wait`."""
         if self.body is None:
             return b""
         wait_ms = int(min(self.wait - (now() - self.began), max_wait) * 1000)
@@ -109,7 +109,7 @@ class Attempt[T]:
         message = f"HTTP {status} response from {self.pool.base} is not from a Highwater node"
         if 300 <= status < 500:
             return Failure("unavailable", retry_after(response), error=Unavailable(message))
-        # A proxy may have forwarded the request before it failed.
+        # Except after a 3xx or 4xx, the outcome is unknown: a proxy may have forwarded the request before it failed.
         return Failure("unknown", retry_after(response), error=OutcomeUnknown(message))
 
     def _classify(self, error: HighwaterError, response: Response) -> Failure:

@@ -8,18 +8,22 @@ PER_TURN = 4
 
 
 class Pacer:
-    """Lets a few attempts start in each turn of the event loop, so that a turn is short even if CPU time is scarce.
+    """Limits how many attempts of waiting acquires start in each iteration of the event loop.
 
-    Attempts that continue a wait go before new waits, so that a waiter keeps its place.
+    That keeps the iterations short even if CPU time is scarce, so that renewals are not delayed. An acquire that is
+    being resent goes before new acquires, so that it keeps its position in the cluster's queue.
     """
 
     def __init__(self) -> None:
-        self._started = 0  # the attempts that have started in this turn
+        self._started = 0  # the attempts that have started in this iteration of the event loop
         self._continuing: OrderedDict[Callable[[], None], None] = OrderedDict()
         self._fresh: OrderedDict[Callable[[], None], None] = OrderedDict()
 
     def enter(self, start: Callable[[], None], continuing: bool) -> None:
-        """Call `start` now or in a later turn of the event loop. A queued `start` keeps its position."""
+        """Call `start` now or in a later turn of the event loop.
+
+        `continuing` marks a waiting acquire that is being resent. If `start` is already queued, it keeps its position.
+        """
         (self._continuing if continuing else self._fresh)[start] = None
         self._admit()
 

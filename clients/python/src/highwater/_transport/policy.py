@@ -14,7 +14,8 @@ from .health import Health
 HEDGE_DELAY = 0.5
 MIN_DELAY = 0.1  # the shortest that a delay gets when it is scaled down to fit a short timeout
 LONG_HEDGE_DELAY, MAX_HEDGE_DELAY = 4.0, 8.0
-MIN_BACKOFF, MAX_BACKOFF = 0.025, 1.0  # the pause after each round of endpoints but the first
+# The bounds of the backoff after each round, in which every endpoint is tried once. The first round has no backoff.
+MIN_BACKOFF, MAX_BACKOFF = 0.025, 1.0
 # During a failover, nodes send a Retry-After of NODE_RETRY_AFTER. A call whose timeout is below SHORT_TIMEOUT cannot
 # afford that delay, and retries sooner.
 SHORT_TIMEOUT, NODE_RETRY_AFTER = 4.0, 1.0
@@ -28,7 +29,8 @@ MIN_NODES = 3
 # key's file has been replaced.
 KEY_GRACE = 10.0
 
-Kind = Literal["read", "write", "wait", "renewal", "release"]  # withdrawing an acquire is a release
+# The kind of a call. The withdrawal of an acquire counts as a release.
+Kind = Literal["read", "write", "wait", "renewal", "release"]
 
 Outcome = Literal[
     "decided",  # a final refusal, such as lease-held, that covers earlier attempts too
@@ -102,7 +104,8 @@ class Schedule:
         self._open: list[Plan] = []
         self._fail_over = False  # the next attempt goes to the next endpoint
         self._avoided = False  # whether this call has failed over, so that the endpoint that responds becomes preferred
-        # The fields below are reset when a node confirms that a waiting acquire is queued.
+        # This group of fields tracks the failures since the call began, or since a node last confirmed
+        # that the waiting acquire is queued.
         self._since = now
         self._failovers = 0
         self._refusals = 0  # the number of too-busy responses and 401s
@@ -123,7 +126,7 @@ class Schedule:
         return self._kind != "read" and (self.ended_in_doubt or bool(self._open))
 
     def start(self, now: float) -> Plan | None:
-        """Return the attempt to send now, or None if it is postponed. Either way, move `due`."""
+        """Return the attempt to send now, or None if it is postponed. Set `due` to the time of the next `start`."""
         health, plan = self._health.current(now), Plan(self._newest.number + 1, self._newest.endpoint, now)
         hopeless = self._kind == "write" and self._timeout - (now - self._began) < health.sustained
         if self._fail_over:
@@ -169,8 +172,8 @@ class Schedule:
 
         if self._is_final(now, outcome):
             self.due = math.inf
-            # End a read, or a wait whose key was refused, without awaiting the open attempts. A read has no outcome to
-            # learn, and a waiter without a valid key could not renew its lease.
+            # End a read, or a waiting acquire whose API key was refused, without awaiting its other open attempts. A
+            # read has no outcome to learn, and a waiter without a valid API key could not renew its lease.
             blames_key = outcome in ("denied", "key-unknown", "key-refused")
             self.refused = self._kind == "read" or (self._kind == "wait" and blames_key)
         elif outcome == "queued":
@@ -218,7 +221,8 @@ class Schedule:
             # also tries the other nodes, because the limit on waits is per node.
             return not self.in_doubt and (not waits or self._refusals >= max(endpoints, MIN_NODES))
         if outcome in ("key-unknown", "key-refused"):
-            # Whether every endpoint has had a try since the first 401, after which an API key's file is read again.
+            # Whether every endpoint has had an attempt since the first 401. The first 401 itself does not count,
+            # because an API key from a file is read again after it, and may have changed.
             tried_all = self._refusals > endpoints
             # If only a minority of the endpoints has sent a 401, keep trying. The others may accept the API key, but be
             # unable to respond while they elect a leader.

@@ -173,7 +173,8 @@ class Pool:
     def _socket(self, family: int, urgent: bool) -> socket.socket:
         while True:
             try:
-                # asyncio enables TCP_NODELAY only if the protocol is named.
+                # Pass IPPROTO_TCP explicitly, because asyncio enables TCP_NODELAY only on sockets that name the
+                # protocol.
                 return socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
             except OSError as error:
                 if not (urgent and self._reserve and error.errno in (errno.EMFILE, errno.ENFILE)):

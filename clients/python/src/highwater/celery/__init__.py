@@ -38,7 +38,7 @@ class LeasedTask(Task):
     coalesce = False
     """Skip a job if a run with the same arguments has both begun and succeeded since the job was sent."""
     max_crashes = 10
-    """Fail a job with `MaxRetriesExceededError` once that many runs have killed their worker, or lost their lease."""
+    """Fail a job with `MaxRetriesExceededError` after this many runs have killed their worker or lost their lease."""
     client: Client | None = None
     """The client that holds the leases. The default is a client with the settings of the environment."""
     hold_options: Mapping[str, Any] = {}

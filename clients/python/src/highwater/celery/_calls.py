@@ -61,7 +61,9 @@ def fingerprint(task: Any, call: BoundArguments) -> str:
     def encodable(name: str, value: object) -> object:
         try:
             dumps(value)  # type: ignore[no-untyped-call]
-        except TypeError:  # the value cannot have arrived as JSON, so it is a default, or was pickled
+        except TypeError:
+            # A value that JSON cannot encode is the parameter's default, or arrived through pickle. Represent a default
+            # by None, and any other value by its pickled bytes.
             is_default = value is call.signature.parameters[name].default
             return {"highwater_object": None if is_default else pickle.dumps(value).hex()}
         return value

@@ -65,7 +65,7 @@ def of_call(task: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Errback
 
 
 def arguments(task: Any, args: tuple[Any, ...]) -> tuple[Any, ...]:
-    """Return a job's arguments, with the request and the exception of an errback that was sent as a job."""
+    """Return a job's arguments. If the job is an errback, restore the serialized request and exception among them."""
     if not (task.request.headers or {}).get(_HEADER):
         return args
     fields, error, *others = args

@@ -23,8 +23,9 @@ from .._errors import BadRequest
 # The headers that are not sent again, because a broker writes them about one delivery. RabbitMQ drops a delayed message
 # whose x-death suggests a cycle.
 _DELIVERY_HEADERS = re.compile(r"x-(first-|last-)?death.*|x-delivery-count|x-acquired-count|redelivered")
-# The properties that are not sent again. The transport writes the first four. With the last two, SQS would take the new
-# message for a duplicate, and would delay it further.
+# The message properties that are not sent again. Kombu's transport sets the delivery and encoding properties itself.
+# With MessageDeduplicationId, SQS would drop the new message as a duplicate, and with DelaySeconds, it would delay it
+# further.
 _DELIVERY_PROPERTIES = {
     "application_headers", "body_encoding", "delivery_info", "delivery_tag", "MessageDeduplicationId", "DelaySeconds",
 }
@@ -84,9 +85,9 @@ class Message:
         """Return the exchange and routing key with which RabbitMQ itself delays the message by `seconds`.
 
         That route is needed with quorum queues, where a message that waits for its ETA in the worker keeps the worker
-        from prefetching another. Celery binds each queue to the delay exchanges by the end of the routing key, whatever
-        the queue's exchange. If the route would therefore reach any other queue, or not the message's own, return the
-        message's ordinary route.
+        from prefetching another. Celery's delay exchanges choose the destination only by the end of the routing key,
+        and ignore the queue's own exchange. So the delayed route can reach other queues, or miss the message's own. In
+        that case, return the message's ordinary route.
         """
         if self.routing_key and detect_quorum_queues(app, "amqp")[0]:
             key = calculate_routing_key(seconds, _DELAY_IN_A_KEY.sub("", self.routing_key))
@@ -123,7 +124,7 @@ def keep(request: Any) -> None:
     received, route = request.message, request.delivery_info
     properties = {k: v for k, v in received.properties.items() if k not in _DELIVERY_PROPERTIES}
     properties |= {"content_type": received.content_type, "content_encoding": received.content_encoding}
-    # A run can change the request's headers and properties.
+    # Copy the headers and properties, because the task can change them while it runs.
     headers, properties = copy.deepcopy((received.headers, properties))
     request.request_dict["properties"] = carrier = _Properties(received.properties)
     carrier.message = Message(

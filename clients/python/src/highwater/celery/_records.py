@@ -1,6 +1,6 @@
-"""The leases that serve as records or markers of a run. The console and the commands show their texts.
+"""The kinds of leases that record the state of a Celery job, such as that it has started or finished.
 
-Nobody holds these leases.
+Nobody holds these leases. Their metadata has a description, which the console and the commands show to operators.
 """
 
 from typing import Any, NamedTuple
@@ -12,7 +12,7 @@ class Kind(NamedTuple):
     removal: str  # what revoking the lease does
 
     def metadata(self, job: str, **fields: int) -> dict[str, Any]:
-        """Return the metadata of such a lease, which belongs to the resource `job`."""
+        """Return the metadata for a lease of this kind. `job` is the resource that the Celery job runs under."""
         return {**fields, "record": {"job": job, **self._asdict()}}
 
 

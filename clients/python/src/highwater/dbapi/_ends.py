@@ -16,7 +16,8 @@ _IDLE, _OPEN, _ABORTED = 0, 2, 3  # transaction states of libpq
 @contextmanager
 def _before_each_call(driver: Any, method: str, hook: Callable[..., None]) -> Iterator[None]:
     def hooked(*args: Any, **kwargs: Any) -> Any:
-        if is_running:  # the application may have kept this wrapper, and call it after the block
+        # Call the hook only during the block. The application may have kept this wrapper, and can call it later.
+        if is_running:
             hook(*args, **kwargs)
         return original(*args, **kwargs)
 
@@ -42,7 +43,10 @@ def on_mysql(driver: Any, guard: Guard) -> Iterator[None]:
 
 @contextmanager
 def _on_mysqldb(driver: Any, guard: Guard) -> Iterator[None]:
-    """Check each statement of mysqlclient and PyMySQL, in which every statement passes through `query`."""
+    """On mysqlclient and PyMySQL, tell the guard of each statement in the block, and refuse it after a reconnection.
+
+    Both drivers send every statement through the connection's `query` method.
+    """
     session = driver.thread_id()  # thread_id() does not query the server
 
     def check(sql: str = "", *_args: object, **_kwargs: object) -> None:
@@ -103,7 +107,9 @@ def on_psycopg(driver: Any, block: Block) -> AbstractContextManager[None]:
     def check(*_args: object, **_kwargs: object) -> None:
         block.committed_inside |= driver.pgconn.transaction_status == _IDLE
 
-    is_current = driver.pgconn.transaction_status == _OPEN  # in a pipeline, the status can lag
+    # Watch only if libpq already shows the transaction as open. In a pipeline its status can lag, and would wrongly
+    # suggest that the block has ended the transaction.
+    is_current = driver.pgconn.transaction_status == _OPEN
     return _before_each_call(driver, "wait", check) if is_current else nullcontext()
 
 

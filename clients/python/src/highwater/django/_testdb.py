@@ -1,4 +1,4 @@
-"""What Django's tests may do to a guard."""
+"""Lets Django's tests suspend a guard or take tokens back, and recognizes the test databases that allow it."""
 
 import re
 import sys
@@ -51,7 +51,8 @@ def suspended(connection: Any, forget_marks: bool = False) -> Iterator[None]:
         with connection.execute_wrapper(watch):
             yield
     except BaseException:
-        # End the suspension here on MySQL, where a rollback to a savepoint does not reset the guard's variable.
+        # On MySQL, restore the guard explicitly after an error. The suspension is a session variable there, which the
+        # rollback to a savepoint does not reset.
         if connection.vendor == "mysql" and not connection.needs_rollback:
             suspension.end()
         raise

@@ -34,7 +34,8 @@ def watching(target: Any, connection: Any, block: Block) -> Iterator[None]:
 
     def connection_commits(used: Any) -> None:
         # The application is committing inside the fenced block. Refuse if the fenced transaction has already ended,
-        # because this one has no token. Always refuse on SQLite, whose guard fails a commit while a token is presented.
+        # because the transaction that is open now has no token. Always refuse on SQLite, whose guard fails a commit
+        # while a token is presented.
         if not root.is_active or used.dialect.name == "sqlite":
             # Roll back here, because after a failed commit, SQLAlchemy assumes that the database has done so.
             used.connection.rollback()
@@ -50,7 +51,8 @@ def watching(target: Any, connection: Any, block: Block) -> Iterator[None]:
             raise ended_inside(block.committed_inside)
 
     def session_committed(_: object) -> None:
-        block.committed_inside |= not outer.is_active  # if `outer` is active, only a savepoint was committed
+        # The block has committed only if the Session's outermost transaction has ended, and not just a savepoint.
+        block.committed_inside |= not outer.is_active
 
     with ExitStack() as listeners:
         watch(connection)

@@ -59,13 +59,13 @@ def is_explicit(target: Any, sealing: bool = False) -> bool:
         return True
     if isinstance(target, Session):
         # The origin AUTOBEGIN proves that the session began the transaction by itself. The origin BEGIN does not prove
-        # that the application will end it, because begin_nested() on an idle session also gives BEGIN. That case is
-        # refused below.
+        # that the application will end it, because begin_nested() on an idle session also gives BEGIN. This function
+        # refuses such a session.
         if transaction.origin is orm.SessionTransactionOrigin.AUTOBEGIN:
             return False
     elif lender := _lender(target):
         return is_explicit(lender, sealing)
-    elif hasattr(transaction, "xid"):  # a two-phase transaction never begins by itself
+    elif hasattr(transaction, "xid"):  # only the application can have begun a two-phase transaction
         return True
     name = "session" if isinstance(target, Session) else "connection"
     raise Refusal(
@@ -80,7 +80,8 @@ def committed_by(target: Any) -> set[Any]:
         return {target} if target.in_transaction() else set()
     joined = private.joined_connections(outer).values() if (outer := target.get_transaction()) else ()
     found = {each for each, own, commits, _ in joined if commits and own is each.get_transaction()}
-    if target.join_transaction_mode == "control_fully":  # the session also commits the binds that it has not used yet
+    # With control_fully, the session also commits the open transactions of connections that it has not used yet.
+    if target.join_transaction_mode == "control_fully":
         binds = target.bind, *private.table_binds(target)
         found |= {each for each in binds if isinstance(each, Connection) and each.in_transaction()}
     return found

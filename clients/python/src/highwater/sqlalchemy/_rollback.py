@@ -67,7 +67,8 @@ class Rollback:
             return
         async with closing_on_failure(self._block, self._guard, self._connection.invalidate):
             self._connection.connection.rollback()
-        if drivers.is_closed(self._guard.origin.driver):  # SQLAlchemy has not noticed that the connection is closed
+        # If the driver's connection is closed, SQLAlchemy has not noticed, so keep its pool from reusing it.
+        if drivers.is_closed(self._guard.origin.driver):
             self._connection.invalidate()
 
 

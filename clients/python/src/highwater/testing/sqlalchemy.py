@@ -89,7 +89,8 @@ async def unguarded_async(target: Any, *, forget_marks: bool = False) -> AsyncIt
     """Like `unguarded`, for an `AsyncSession`, an `AsyncConnection`, an `async_sessionmaker` or an `AsyncEngine`."""
     if not _is_async(target):
         raise BadRequest(f"target must be asynchronous, not {type(target).__name__}; use unguarded")
-    target = target() if hasattr(target, "registry") else target  # async_scoped_session
+    # Get the current session of an async_scoped_session.
+    target = target() if hasattr(target, "registry") else target
     async with AsyncExitStack() as stack:
         if not hasattr(target, "run_sync"):
             target = await stack.enter_async_context(target() if callable(target) else target.connect())

@@ -74,7 +74,8 @@ enum Trigger {
             .join();
       }
       case TEMPLATE_IN_CALLBACK, TEMPLATE_IN_LISTENER, ANNOTATION_IN_LISTENER -> {
-        var done = new CompletableFuture<Void>(); // Spring only logs a listener's failure
+        // Carry the job's result in a future, because Spring only logs a listener's failure.
+        var done = new CompletableFuture<Void>();
         Runnable locked = this == ANNOTATION_IN_LISTENER ? annotation : template;
         Runnable action =
             () ->

@@ -99,7 +99,10 @@ final class Work implements AutoCloseable {
     this.afterRead = afterRead;
   }
 
-  /** Does what the application does before it takes the lease, and returns the rest. */
+  /**
+   * Runs the part of the job that comes before the lease is taken, and returns the part that runs
+   * under the lease.
+   */
   Runnable prepare(Access access, String propagation) {
     return switch (access) {
       case TRANSACTION -> () -> in(propagation, () -> add(sql));
@@ -166,7 +169,10 @@ final class Work implements AutoCloseable {
         });
   }
 
-  /** Leaves the account in the caches of the current transaction. */
+  /**
+   * Reads the account, so that it is in the current transaction's snapshot and, with JPA, its
+   * cache.
+   */
   void touch(boolean jpa) {
     sql.queryForList("SELECT amount FROM accounts WHERE id = ?", id);
     if (jpa) {

@@ -44,7 +44,7 @@ public final class ApiKey {
       try {
         value = read(file);
       } catch (IOException _) {
-        // The file may be in the middle of a rotation, so the previous key stays in use.
+        // Keep using the previous API key, because the file may be in the middle of a rotation.
       }
     }
     return value;

@@ -55,7 +55,7 @@ final class Call<T> {
   // queued.
   private int position;
   private HighwaterException latest;
-  private HighwaterException best; // the most informative error
+  private HighwaterException best; // the error to report: a node's is preferred to a network error
 
   Call(Cluster cluster, Lane lane, Request<T> request, double timeoutMs, Consumer<Result<T>> done) {
     this.cluster = cluster;
@@ -146,7 +146,8 @@ final class Call<T> {
     if (!waits) {
       cluster.openAttempts++;
     } else if (open.size() > MAX_OPEN_WAITING) {
-      // End the second oldest attempt. The oldest stays open, in case the cluster is only slow.
+      // At the limit of open attempts, end the second oldest. The oldest stays open, in case the
+      // cluster is only slow.
       List.copyOf(open.values()).get(1).exchange().timeOut();
     }
   }

@@ -10,8 +10,8 @@ import io.github.highwater.internal.net.Threads;
 import java.time.Duration;
 
 /**
- * Calls the listener and the leases' loss actions, on threads separate from the loop and from each
- * other.
+ * Calls the listener and the leases' loss actions, on threads separate from the I/O loop and from
+ * each other.
  */
 public final class Events {
   private static final int MAX_QUEUED = 4096;

@@ -173,8 +173,8 @@ public final class HeldLease implements Lease {
   }
 
   /**
-   * Checks the lease just before the caller receives it. Only from then on is the listener told of
-   * its late renewals and its loss.
+   * Checks that the lease is still held, just before the caller receives it. The listener receives
+   * the lease's late renewals and its loss only after this call.
    */
   void handOver() {
     synchronized (lock) {

@@ -174,8 +174,8 @@ final class Hold {
   }
 
   /**
-   * Repeats an acquire without a wait, which leaves the queue. Releases any grant that this
-   * reveals.
+   * Undoes an acquire by repeating it without a wait. If the acquire is queued, that removes it
+   * from the queue. If it was granted, the response has the grant, which this method releases.
    */
   private void withdraw(Request<Result<Grant>> request) {
     Result<Grant> result =

@@ -14,7 +14,10 @@ public final class HoldLimit {
   private final String setting;
   private final Duration length;
 
-  /** Starts counting. The job's and the setting's names are for the error. */
+  /**
+   * Starts a limit of the given length. {@code job} and {@code setting} name the job and the option
+   * that set the limit, for the error that reports the lease lost.
+   */
   public HoldLimit(String job, String setting, Duration length) {
     this.job = job;
     this.setting = setting;

@@ -23,7 +23,8 @@ final class Pacer {
   }
 
   /**
-   * Runs start now or in a later turn of the I/O loop. A wait that continues goes before new waits.
+   * Runs {@code start} now or in a later iteration of the I/O loop. {@code continues} marks a
+   * waiting acquire that is being resent, which goes before new acquires.
    */
   void enter(Runnable start, boolean continues) {
     (continues ? continuing : fresh).add(start);

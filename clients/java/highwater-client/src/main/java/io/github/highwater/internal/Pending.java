@@ -4,7 +4,7 @@ import io.github.highwater.CancelledException;
 import io.github.highwater.ClientClosedException;
 import io.github.highwater.internal.policy.Schedule;
 
-/** A request that a caller's thread has handed to the loop. */
+/** A request that a caller's thread has handed to the client's I/O thread. */
 final class Pending<T> {
   private final Context context;
   private final Promise<Result<T>> result = new Promise<>();

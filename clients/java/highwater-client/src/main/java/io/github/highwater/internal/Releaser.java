@@ -8,7 +8,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 
-/** Releases leases. Releases that reach the loop together share a request. */
+/** Releases leases. Releases that reach the client's I/O thread together share a request. */
 final class Releaser {
   // With this many requests in progress, further releases wait to form a larger batch.
   private static final int MAX_REQUESTS = 16;

@@ -26,8 +26,8 @@ public record Request<T>(
     BiFunction<Map<String, Object>, Stopwatch, T> decoder) {
 
   /**
-   * Returns this acquire without a wait. Sending it leaves the queue, or reveals a grant to
-   * release.
+   * Returns a copy of this acquire without a wait, to undo it. If the acquire is queued, sending
+   * the copy removes it from the queue. If it was granted, the response has the grant to release.
    */
   Request<T> withdrawal() {
     return new Request<>(CallKind.RELEASE, method, path, body, idempotencyKey, 0, false, decoder);

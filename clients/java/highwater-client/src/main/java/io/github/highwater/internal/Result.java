@@ -17,7 +17,10 @@ public record Result<T>(T value, HighwaterException error) {
     return outer.error() == null ? outer.value() : failed(outer.error());
   }
 
-  /** Returns the value, or throws the error with this thread's stack instead of the loop's. */
+  /**
+   * Returns the value, or throws the error with this thread's stack trace instead of the I/O
+   * thread's.
+   */
   public T get() {
     if (error != null) {
       error.fillInStackTrace();

@@ -2,7 +2,7 @@ package io.github.highwater.internal;
 
 import java.util.function.Consumer;
 
-/** Serves a client's requests, on the loop. */
+/** Serves a client's requests. It runs on the client's I/O thread. */
 public interface Sender {
   /**
    * Sends a request, and retries it until the cluster decides or its wait plus the timeout is up.

@@ -69,7 +69,8 @@ public final class Validate {
   }
 
   public static void name(String field, String value) {
-    // A proxy that normalizes URLs would turn "a/../b" into a valid request for "b".
+    // Refuse empty and dot segments, because URL normalization, as in a proxy, would turn a request
+    // for "a/../b" into a valid request for "b".
     String path = "/" + text(field, value, MAX_NAME) + "/";
     if (path.contains("//") || path.contains("/./") || path.contains("/../")) {
       throw new IllegalArgumentException(

@@ -38,7 +38,7 @@ final class WaitRoom {
     }
   }
 
-  /** A waiting acquire's position in its line. */
+  /** A waiting acquire's position in the client's local queue for its resource or pool. */
   static final class Ticket {
     private final Line line;
     private boolean admitted;
@@ -67,8 +67,8 @@ final class WaitRoom {
   }
 
   /**
-   * Adds a wait to the end of the line that the key names, and returns its ticket. The caller must
-   * call {@link #leave}.
+   * Adds a waiting acquire to the client's local queue for the resource or pool that {@code key}
+   * identifies, and returns its ticket. The caller must call {@link #leave}.
    */
   synchronized Ticket enter(String key) {
     Ticket ticket = new Ticket(lines.computeIfAbsent(key, Line::new));
@@ -77,7 +77,10 @@ final class WaitRoom {
     return ticket;
   }
 
-  /** Returns what the wait does now, and completes the promise when that may have changed. */
+  /**
+   * Returns what the ticket's waiting acquire should do now. Completes {@code changed} when the
+   * result may be different.
+   */
   synchronized Turn turn(Ticket ticket, Promise<Boolean> changed) {
     ticket.changed = changed;
     if (ticket.admitted) {
@@ -104,11 +107,16 @@ final class WaitRoom {
     if (line.admitted == 0 && line.waiting.isEmpty()) {
       lines.remove(line.key);
     } else if (line.admitted == 0 && wasFirst) {
-      first(line.waiting).wake(); // the line's new first wait must start to poll the cluster
+      // No acquire for this resource is at the cluster now, so wake the oldest one to start
+      // polling.
+      first(line.waiting).wake();
     }
   }
 
-  /** Admits as many waits as the limit allows, after a wait has entered or left a line. */
+  /**
+   * Lets locally queued acquires join the cluster's queues until the limit on waiting acquires is
+   * reached. Call it after an acquire has entered or left one resource's local queue.
+   */
   private void update(Line changed) {
     updateNext(changed);
     while (admitted < places && !next.isEmpty()) {

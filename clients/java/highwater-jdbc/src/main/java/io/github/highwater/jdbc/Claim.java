@@ -161,9 +161,9 @@ public final class Claim {
       dialect.rememberTransaction();
     } catch (SQLException | HighwaterException e) {
       if (split && renewalError == null) {
-        // Part of the work may be committed, so keep the error for beforeCommit to report as an
-        // unknown outcome. Otherwise the error means that the session has failed, which
-        // beforeCommit finds by itself.
+        // If part of the work may be committed, keep the error for beforeCommit to report as an
+        // unknown outcome. If nothing can be committed yet, the error means that the session has
+        // failed, which beforeCommit finds out by itself.
         renewalError = e;
       }
     }
@@ -272,7 +272,10 @@ public final class Claim {
     }
   }
 
-  /** Asks the server whether failed work had ended its transaction. Roll back afterwards. */
+  /**
+   * Finds out whether the work had ended its fenced transaction before it failed with the error, in
+   * which case part of it may be committed. The caller must roll back afterwards.
+   */
   void examineFailure(RuntimeException error) throws SQLException {
     if (!split && !checked) {
       split = dialect.endedBefore(error);

@@ -86,7 +86,8 @@ public final class Guards {
     }
 
     /**
-     * Uses the data source's login timeout, under which HikariCP reports its connection timeout.
+     * Returns the data source's login timeout, or a minimum if that is longer. HikariCP reports the
+     * time that it waits for a connection as its login timeout.
      */
     @Override
     public Duration connectionWait() {

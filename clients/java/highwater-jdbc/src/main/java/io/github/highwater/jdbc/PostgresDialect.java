@@ -27,7 +27,8 @@ final class PostgresDialect implements Dialect {
 
   private boolean hasBegun() throws SQLException {
     try {
-      // This call reveals a transaction, because JDBC forbids it in one. A query would start one.
+      // Set the read-only flag to its current value, which JDBC forbids inside a transaction. A
+      // query cannot be used for this test, because it would itself start a transaction.
       connection.setReadOnly(connection.isReadOnly());
       return false;
     } catch (SQLException e) {

@@ -20,7 +20,8 @@ final class SqlErrors {
   private static final Pattern HIGH_WATER =
       Pattern.compile("fence stale token=\\d+ high_water=(\\d{1,18})");
   private static final Pattern SESSION_ENDED = Pattern.compile("08...|57P..|25P0[34]");
-  private static final int MAX_CAUSES = 32; // a chain of causes can be circular
+  // Limits the search through an error's causes, whose chain can be circular.
+  private static final int MAX_CAUSES = 32;
 
   // Error numbers of MariaDB and MySQL. PostgreSQL's driver always reports 0.
   private static final int OUTDATED_SNAPSHOT = 1020;

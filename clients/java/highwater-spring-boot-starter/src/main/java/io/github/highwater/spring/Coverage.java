@@ -100,19 +100,25 @@ final class Coverage {
     return databases();
   }
 
-  /** Records the {@link DatabaseIdentity} of a fenced manager's database. */
+  /**
+   * Records the {@link DatabaseIdentity} of a database whose transaction manager presents tokens.
+   */
   void addIdentity(String identity) {
     identities.add(identity);
   }
 
   /**
-   * Reports whether a {@link DatabaseIdentity} is known to be that of a fenced manager's database.
+   * Reports whether a {@link DatabaseIdentity} is known to belong to a database whose transaction
+   * manager presents tokens.
    */
   boolean hasManager(String identity) {
     return identities.contains(identity);
   }
 
-  /** Returns the beans from which a data source takes its connections. */
+  /**
+   * Returns the registered data source beans that the given data source is, or takes its
+   * connections from.
+   */
   List<DataSourceBean> behind(DataSource dataSource) {
     return Stream.concat(
             DataSourceHook.behind(dataSource).stream(),
@@ -191,8 +197,8 @@ final class Coverage {
   }
 
   /**
-   * Fences the managers, and also finds the data sources and persistence units that have no
-   * manager. This holds no lock while Spring creates beans.
+   * Makes the transaction managers present tokens, and also finds the data sources and persistence
+   * units that have no manager. This holds no lock while Spring creates beans.
    */
   void complete() {
     if (complete || !isEnabled()) {

@@ -46,9 +46,9 @@ final class DataSourceBean {
   // known. It stays null for a routing data source without a manager, whose connections can lead to
   // different databases.
   private volatile Access access;
-  // What the database last showed a connection to be able to do. Unlike access, it does not depend
-  // on whether a transaction manager is fenced. examine() sets it only for a database that may be a
-  // guarded primary.
+  // What the database last allowed a connection to do, such as sealing or only reading. Unlike the
+  // field access, it does not depend on whether a transaction manager presents tokens here.
+  // examine() sets it only for a database that may be a guarded primary.
   private volatile Access lastSeen;
   // Whether a fenced transaction manager uses the same database, and so seals it. Null until known.
   private volatile Boolean hasManager;
@@ -111,8 +111,8 @@ final class DataSourceBean {
   }
 
   /**
-   * Records that this data source is a fenced manager's replica, which work under a lease must not
-   * read.
+   * Records that this data source is the replica of a database whose transactions present tokens.
+   * Work under a lease must not read the replica, and uses {@code primary} instead.
    */
   synchronized void substituteWith(DataSource primary) {
     managedBy(false);
@@ -158,7 +158,8 @@ final class DataSourceBean {
    * it has just borrowed. Returns whether the connection's writes must present tokens.
    */
   boolean seal(Connection connection, List<Lease> leases, Duration limit) throws SQLException {
-    // Nothing is remembered about a routing data source, whose next connection may lead elsewhere.
+    // Do not cache what is learned about a routing data source, because its next connection may
+    // lead to another database.
     boolean routes = access == null && DataSources.routes(target);
     List<Lease> newcomers =
         routes ? leases : leases.stream().filter(each -> lentUnfenced.get(each) == null).toList();
@@ -289,8 +290,9 @@ final class DataSourceBean {
    */
   private boolean provesToBeWriter(Access reader) {
     if (access != null && access != Access.READ_ONLY && access != Access.REPLICA) {
-      // Use the earlier result instead of connecting. It is checked again only when the work itself
-      // borrows from this data source.
+      // An earlier connection has already shown whether this data source can seal, so do not
+      // connect again. That result is checked again only when the work itself borrows from this
+      // data source.
       return isFenced();
     }
     return probe.findsWriter(
@@ -308,7 +310,8 @@ final class DataSourceBean {
       return !hasManager && mayBeGuardedPrimary(lastSeen);
     }
     boolean shared = DatabaseIdentity.of(connection).filter(coverage::hasManager).isPresent();
-    // Access.of also ends the transaction that the identity query may have begun.
+    // Find out what the connection can do. Access.of also ends any transaction that the query for
+    // the database's identity has begun.
     Access found = Access.of(connection);
     lastSeen = found;
     hasManager = shared;

@@ -23,7 +23,10 @@ final class DataSourceHook implements MethodInterceptor {
     this.bean = bean;
   }
 
-  /** Returns the bean whose proxy a data source's connections pass through, if there is one. */
+  /**
+   * Returns the {@link DataSourceBean} whose proxy intercepts the given data source's connections,
+   * if there is one.
+   */
   static Optional<DataSourceBean> behind(DataSource dataSource) {
     return DataSources.unwrap(dataSource, DataSourceBean.class);
   }

@@ -55,7 +55,9 @@ final class EntityStates {
         state.add(copy(persister.getPropertyTypes()[i], persister.getValue(entity, i)));
       }
       return state;
-    } catch (RuntimeException e) { // a custom type must not fail the loads of the whole application
+    } catch (RuntimeException e) {
+      // A custom Hibernate type can fail to copy its value. That must not break the loading of
+      // entities throughout the application, so return a state that equals no other.
       return new Object();
     }
   }
@@ -103,7 +105,8 @@ final class EntityStates {
       CollectionType type, Object old, Object current, boolean versioned, boolean merging) {
     CollectionPersister persister = persister(type);
     if (!Hibernate.isInitialized(old) || (persister.isInverse() && !merging)) {
-      return true; // Hibernate will not write this collection's rows
+      // Hibernate will not write this collection's rows, so they need no comparison.
+      return true;
     }
     Object stored = List.of();
     if (current instanceof PersistentCollection<?> collection) {

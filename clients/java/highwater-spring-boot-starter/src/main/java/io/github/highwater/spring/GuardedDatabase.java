@@ -86,7 +86,10 @@ class GuardedDatabase {
     return Optional.empty();
   }
 
-  /** Refuses this thread's read-only transaction if it could miss an earlier holder's writes. */
+  /**
+   * Throws if this thread's read-only transaction runs on a replica, which could lack an earlier
+   * holder's writes.
+   */
   final void requirePrimary() {
     if (Guards.isReplica(connection())) {
       throw new IllegalStateException(

@@ -30,9 +30,10 @@ public final class LeaseTaskDecorator implements TaskDecorator {
   }
 
   /**
-   * Runs the task under the leases. It neither checks nor seals them, because only the task can
-   * complete its future: an exception before the task would leave the job waiting. The submitter
-   * has sealed, or has left the seal to the {@link DataSourceHook}.
+   * Runs the task under the leases. It does not check or seal them first, because an exception here
+   * would leave the task's future incomplete, and the job that waits for it would hang. The
+   * submitting thread has already sealed the leases, or a {@link DataSourceHook} seals them when
+   * the task borrows a connection.
    */
   private static void run(Runnable task, List<Lease> leases) {
     List<LeaseScope> scopes = leases.stream().map(lease -> LeaseScope.open(lease, null)).toList();

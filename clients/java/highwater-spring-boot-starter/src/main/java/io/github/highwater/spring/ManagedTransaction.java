@@ -11,8 +11,9 @@ import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /**
- * A transaction of a fenced manager, from its start until its last callback has returned. If it has
- * presented tokens, this class checks them before the commit and reports the outcome.
+ * A Spring transaction whose manager presents tokens under a lease, from its start until its last
+ * callback has returned. If it has presented tokens, this class checks them before the commit and
+ * reports the outcome.
  */
 @SuppressWarnings("ReferenceEquality") // transactions and resources are compared by identity
 final class ManagedTransaction implements TransactionSynchronization {
@@ -146,7 +147,9 @@ final class ManagedTransaction implements TransactionSynchronization {
    */
   void checkBeforeCommit() {
     if (claim == null || execution.isRollbackOnly()) {
-      return; // nothing will be committed: JPA's commit rolls a rollback-only transaction back
+      // Nothing to check: the transaction has presented no token, or is rollback-only. JPA's commit
+      // rolls such a transaction back.
+      return;
     }
     try {
       claim.beforeCommit();

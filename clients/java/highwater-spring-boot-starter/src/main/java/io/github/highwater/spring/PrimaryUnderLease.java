@@ -21,8 +21,10 @@ final class PrimaryUnderLease extends DelegatingDataSource {
   }
 
   /**
-   * Replaces the data source's replica, or returns nothing if it has no replica. Installing again
-   * changes nothing.
+   * Makes a thread with a lease read from the primary instead of the data source's replica. To do
+   * so, it wraps the read-only data source of a {@link LazyConnectionDataSourceProxy} in this
+   * class. Returns the wrapper, or nothing if there is no replica. Installing again changes
+   * nothing.
    */
   static Optional<PrimaryUnderLease> install(DataSource dataSource) {
     return lazyProxy(dataSource)
@@ -68,8 +70,8 @@ final class PrimaryUnderLease extends DelegatingDataSource {
   private static Connection readOnly(Connection connection) throws SQLException {
     try {
       if (!connection.getAutoCommit()) {
-        // End any transaction that the pool's own statements have begun, so that the mode can
-        // change.
+        // End any transaction that the pool's own statements have begun, because a connection
+        // cannot be made read-only inside a transaction.
         connection.commit();
       }
       connection.setReadOnly(true);

@@ -18,7 +18,10 @@ final class Proxies {
 
   private Proxies() {}
 
-  /** Returns a proxy that has every type of the target, or nothing if there can be none. */
+  /**
+   * Returns a proxy that can replace the target, because it has the target's class and interfaces.
+   * Returns nothing if the class cannot be subclassed.
+   */
   static Optional<Object> standIn(Object target, MethodInterceptor advice, Class<?>... added) {
     boolean hasOnlyInterfaces = Proxy.isProxyClass(target.getClass());
     if (!hasOnlyInterfaces && !canSubclass(ClassUtils.getUserClass(target))) {
@@ -55,8 +58,8 @@ final class Proxies {
   }
 
   /**
-   * Makes a proxy's unwrapping methods return the target. By default, Spring replaces such a result
-   * with the proxy.
+   * Makes a proxy's methods such as {@code unwrap} return the target. By default, when a method
+   * returns the target itself, Spring returns the proxy instead.
    */
   @SuppressWarnings("ReferenceEquality")
   private static void letUnwrap(Factory proxy, Object target) {

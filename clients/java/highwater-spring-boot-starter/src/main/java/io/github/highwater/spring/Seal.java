@@ -29,7 +29,10 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * {@link DataSourceHook}, which seals on the first connection that the work borrows.
  */
 final class Seal {
-  /** The time limit of a seal that is not part of an acquire, which would give its own limit. */
+  /**
+   * The time limit of a seal that runs outside an acquire. A seal during an acquire gets its limit
+   * from the client.
+   */
   static final Duration LIMIT = Duration.ofSeconds(10);
 
   private final Coverage coverage;
@@ -134,7 +137,10 @@ final class Seal {
     }
   }
 
-  /** Reports whether the thread's connections must be hidden from the work. */
+  /**
+   * Reports whether the connections that Spring has bound to this thread must be unbound while the
+   * work runs, because they can have data from before the seal.
+   */
   boolean suspends() {
     return suspends;
   }

@@ -110,7 +110,8 @@ public final class TestClient implements Client {
   @Override
   public Lease hold(String name, HoldOptions options) {
     HeldLease lease = client.hold(name, options);
-    // Report a revocation that came just after the grant, when tell() could not find the lease yet.
+    // The lease may have been revoked just after the grant, before the client had registered it, so
+    // that the revocation did not reach its holder. Report such a revocation now.
     onLoop(() -> {
       if (!cluster.holds(lease.resource(), lease.token())) {
         tell(lease.resource(), lease.token(), "revoked");

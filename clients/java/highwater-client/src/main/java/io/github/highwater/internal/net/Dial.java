@@ -50,8 +50,8 @@ final class Dial {
   }
 
   /**
-   * Starts connecting. Unless the dial is cancelled, it reports its success or failure in a later
-   * step of the loop.
+   * Starts connecting. Unless the dial is cancelled, it reports its success or failure later, on
+   * the I/O loop's thread.
    */
   void start() {
     host.whenResolved(onResolved);

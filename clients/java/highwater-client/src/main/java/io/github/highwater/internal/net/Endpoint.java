@@ -14,7 +14,8 @@ import java.util.regex.Pattern;
  */
 public record Endpoint(
     String url, boolean secure, String host, int port, String authority, String prefix) {
-  // java.net.URI finds no host in a name with an underscore, which Compose services often have.
+  // Parses an endpoint's URL. java.net.URI cannot be used, because it finds no host in a name with
+  // an underscore, which Compose services often have.
   private static final Pattern URL =
       Pattern.compile(
           "(?i)http(?<secure>s?)://(?<authority>(?<host>[\\w.-]+|\\[[0-9a-f:.]+])(:(?<port>\\d{1,5}))?)"

@@ -17,8 +17,8 @@ public final class Exchange {
   private boolean finished;
 
   /**
-   * Creates an exchange. One of the two callbacks runs, in a later step of the loop. The callback
-   * for an error also receives {@link #sent()}.
+   * Creates an exchange. One of the two callbacks runs, later, on the I/O loop's thread. The
+   * callback for an error also receives {@link #sent()}.
    */
   public Exchange(
       byte[] request, Consumer<Response> responded, BiConsumer<IOException, Boolean> failed) {

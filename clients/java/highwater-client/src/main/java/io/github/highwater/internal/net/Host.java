@@ -85,7 +85,10 @@ public final class Host {
     return ordered;
   }
 
-  /** Orders the results of a lookup, without duplicates, so that old addresses keep their slots. */
+  /**
+   * Removes duplicates from the results of a lookup, and orders them so that each address that is
+   * also in {@code old} keeps its index, where possible.
+   */
   static List<InetAddress> keepSlots(List<InetAddress> old, List<InetAddress> found) {
     List<InetAddress> slots = new ArrayList<>(new LinkedHashSet<>(found));
     for (int slot = 0; slot < Math.min(old.size(), slots.size()); slot++) {

@@ -37,7 +37,8 @@ public final class Mailbox<T> {
         executor.execute(this::deliver);
         delivering = true;
       } catch (OutOfMemoryError _) {
-        // The process has no thread to spare. That must not fail a renewal; the next post retries.
+        // No thread can be started now. Ignore that, because the caller may be renewing a lease.
+        // The item stays queued, and the next post tries again to start the delivery.
       }
     }
   }

@@ -21,7 +21,7 @@ public final class SmallFiles {
       throw new IOException("it does not exist or is not a regular file");
     }
     byte[] bytes;
-    // Unlike a channel, this stream works on an interrupted thread.
+    // Use a stream, because a channel would fail on an interrupted thread.
     try (InputStream in = new FileInputStream(path.toFile())) {
       bytes = in.readNBytes(maxBytes + 1);
     }

@@ -61,7 +61,8 @@ public final class Tls {
       try {
         load.run();
       } catch (IllegalArgumentException _) {
-        // A rotation may be half done, so the previous content stays in use.
+        // The file is unreadable or invalid, perhaps because it is being rotated. Keep using its
+        // previous content.
       }
     }
     SSLEngine engine = context().createSSLEngine(endpoint.host(), endpoint.port());
@@ -79,7 +80,7 @@ public final class Tls {
    */
   private static List<SNIServerName> serverNames(String host) {
     if (host.contains(":") || host.matches("[\\d.]+")) {
-      return List.of(); // SNI does not allow addresses
+      return List.of(); // SNI does not allow IP addresses
     }
     try {
       return List.of(new SNIHostName(host.replaceFirst("\\.$", "")));

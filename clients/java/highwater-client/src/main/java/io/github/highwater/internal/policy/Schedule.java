@@ -57,7 +57,8 @@ public final class Schedule {
   private boolean endedInDoubt;
   private boolean refused;
 
-  // The fields below are reset when a node confirms that a waiting acquire is queued.
+  // This group of fields tracks the failures since the call began, or since a node last confirmed
+  // that the waiting acquire is queued.
   private double since;
   private int failovers;
   private int refusals; // the number of BUSY responses and 401s
@@ -101,7 +102,8 @@ public final class Schedule {
   }
 
   /**
-   * Returns the attempt to send now, unless it is postponed. Either way it moves {@link #due}.
+   * Returns the attempt to send now, or nothing if that attempt is postponed. In both cases it sets
+   * {@link #due} to the time at which to call this method again.
    *
    * @param waiters the number of the client's waits at the cluster
    */
@@ -167,8 +169,9 @@ public final class Schedule {
 
     if (isFinal(now, outcome)) {
       due = NEVER;
-      // End a read, or a wait whose key was refused, without awaiting the open attempts. A read has
-      // no outcome to learn, and a waiter without a valid key could not renew its lease.
+      // End a read, or a waiting acquire whose API key was refused, without awaiting its other open
+      // attempts. A read has no outcome to learn, and a waiter without a valid API key could not
+      // renew its lease.
       boolean denied = outcome == Outcome.DENIED || unauthenticated;
       refused = kind == CallKind.READ || (kind == CallKind.WAIT && denied);
     } else if (outcome == Outcome.QUEUED) {
@@ -252,8 +255,8 @@ public final class Schedule {
       // waiting acquire also tries the other nodes, because the limit on waits is per node.
       case BUSY -> !inDoubt() && (!waits || refusals >= max(health.endpoints, MIN_NODES));
       case KEY_UNKNOWN, KEY_REFUSED -> {
-        // Whether every endpoint has had a try since the first 401, after which an API key's file
-        // is read again.
+        // Whether every endpoint has had an attempt since the first 401. The first 401 itself does
+        // not count, because an API key from a file is read again after it, and may have changed.
         boolean triedAll = refusals > health.endpoints;
         // If only a minority of the endpoints has sent a 401, keep trying. The others may accept
         // the API key, but be unable to respond while they elect a leader.
