@@ -13,8 +13,8 @@
 //	defer held.Close()
 //	return fence.InTx(held.Context(), db, nil, save)
 //
-// [Client.Hold] renews a lease in the background, and [Client.HoldSession] keeps many with one heartbeat.
-// With a Limit in the request, either holds one slot of a pool. [Client.Election] elects a leader, and
+// [Client.Hold] renews a lease in the background, and [Client.HoldSession] renews many leases with one heartbeat.
+// In both cases, a request with a Limit acquires one slot of a pool. [Client.Election] elects a leader, and
 // [Client.Allocator] hands out unique numbers. The other methods each make one API call. Package clienttest provides a
 // client for tests, and the directory examples/go-client has a runnable example of each main call.
 //
@@ -25,8 +25,8 @@
 //
 // A failed request returns a [*lease.Error]; test its kind with errors.Is(err, lease.ErrLeaseHeld).
 // After [lease.ErrOutcomeUnknown] the request may have been applied, or may yet be. The same holds for an acquire whose
-// API key is refused after it has queued. After any other error it has no remaining effect.
-// If the context ended, the error also matches the context's.
+// API key is refused after it has queued. After any other error the request has no remaining effect.
+// If the context ended, the error also matches the context's error.
 //
 // # Failover
 //
@@ -34,14 +34,14 @@
 // sends the request to the next one. Idempotency keys, generated unless the caller sets one, make that safe.
 // Each address of an endpoint's name counts as an endpoint, unless Config.HTTP or a proxy chooses the address.
 //
-// After Config.RetryFor no more attempts start, except for waits, background renewals and open event streams.
-// Some calls have rules of their own:
+// After Config.RetryFor no more attempts start, except for waits (acquires with a Wait), background renewals and open
+// event streams. Some calls have rules of their own:
 //
 //   - Next without a Key fails over after 2 s, and may then skip values.
 //   - Backups and cluster changes fail over after 6 s. Restore, RemoveNode and MoveLeader without a target are never
 //     repeated after an unknown outcome.
 //   - An event stream that is silent for two heartbeats resumes at the next endpoint.
-//   - Beyond 200 waiters, a wait is resent less often, so a frozen node may cost it its place.
+//   - Beyond 200 waiters, a wait is resent less often, so it may lose its place in the queue if its node freezes.
 //
 // After four writes through a follower, the client probes the other endpoints for the leader. It repeats the search
 // after 1 s, doubling to once a minute until the leader changes. With one endpoint or OneAttempt it sends no probes.
@@ -60,8 +60,6 @@
 //     releases stay together during an outage or overload.
 //   - If an attempt's outcome is unknown, the batch is retried. Acquires share one idempotency key.
 //   - The earliest deadline among the calls sets the failover delay for all.
-//   - A renewal without a result after 1 s, or a quarter of the time to its deadline, is also sent alone, four at a
-//     time. On a slow cluster it first waits for twice the latency, or half of the time to its deadline if that is less.
 //   - A grant that arrives after half of its TTL is renewed before Acquire returns.
 //
 // # Connections
@@ -71,7 +69,8 @@
 // Each event stream and backup has its own connection. With Config.HTTP none of this applies, and its own limits must
 // leave room for renewals.
 //
-// A wait with the caller's Key goes straight to the cluster, however many of the client's waits are there.
+// The client limits how many of its waits are in the cluster's queues, and holds further waits back. A wait with a Key
+// that the caller has set is exempt from that limit.
 //
 // # Deadlines
 //

@@ -60,7 +60,8 @@ const stallTimeout = 5 * time.Second
 
 func (n *baseLayer) stallTimeout() time.Duration { return max(stallTimeout, 4*n.cfg.RaftTimeout) }
 
-// pollTimeout bounds one round of status queries. A TLS dial takes three round trips.
+// pollTimeout bounds one round of status queries to the other nodes. It is several Raft timeouts long, because a query
+// may first need a TLS connection, which takes three round trips to open.
 func (n *baseLayer) pollTimeout() time.Duration { return max(peer.PollInterval, 4*n.cfg.RaftTimeout) }
 
 // members returns the latest configuration in the log, which may be uncommitted.

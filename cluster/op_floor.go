@@ -22,8 +22,8 @@ func (n *Node) RaiseFloor(ctx context.Context, r lease.FloorRequest) (lease.Floo
 	if !r.Force {
 		auto, err := n.autoFloor()
 		if err != nil {
-			// The clocks are unset or disagree, so allow a raise relative to the last token instead of the automatic
-			// floor.
+			// The clocks are unset or disagree, so the automatic floor is unknown. Measure the limit on the raise from
+			// the last token instead.
 			auto = n.machine.Info().LastToken
 		}
 		if limit := auto + lease.MaxRaise; r.AtLeast > limit {

@@ -103,8 +103,9 @@ func (n *viewLayer) unprotected() string {
 		return fmt.Sprintf("the cluster is below feature level %d", fsm.LevelRollback)
 	}
 	c := n.clocksOf(voters, n.peers.AllSince(voters, time.Now().Add(-peer.RecentContact)))
-	// Add a second, because the other nodes' clock readings are lower bounds. Without it, the last token could seem to
-	// be above the automatic floor.
+	// Add a second, because the other nodes' clock readings lag behind their real clocks by the time that they took to
+	// arrive. An automatic floor from a lagging reading could be below the last token, which would cause a false
+	// warning.
 	c.now = c.now.Add(time.Second)
 	_, doubt := c.protect(info)
 	return doubt

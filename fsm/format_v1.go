@@ -20,19 +20,19 @@ func decodeV1Command(b []byte) (Command, error) {
 	r := reader{b: b}
 	var c Command
 	switch kind := r.byte(); kind {
-	case opSetFloor.kind: // floor, delay
+	case opSetFloor.kind:
 		floor := SetFloor{Floor: r.token(), Delay: r.varint()}
 		floor.Generation = v1Generation(floor.Floor)
 		c = floor
-	case opAcquire.kind: // ttl, request, resource, holder, metadata
+	case opAcquire.kind:
 		a := Acquire{TTL: r.varint(), Request: r.requestID(), Resources: []string{r.name()}}
 		a.Holder, a.Metadata = r.string(lease.MaxHolder), r.bytes(lease.MaxMetadata)
 		c = a
-	case opRenew.kind: // token, ttl, resource
+	case opRenew.kind:
 		c = Renew{Token: r.token(), TTL: r.varint(), Resource: r.name()}
-	case opRelease.kind: // token, resource
+	case opRelease.kind:
 		c = Release{Token: r.token(), Resource: r.name()}
-	case opNext.kind: // count, sequence
+	case opNext.kind:
 		c = Next{Count: r.varint(), Sequence: r.name()}
 	default:
 		if r.err == nil {
@@ -42,8 +42,9 @@ func decodeV1Command(b []byte) (Command, error) {
 	return r.command(c)
 }
 
-// v1Generation derives the event generation of a cluster whose floor was set in version 1, which has none. The result
-// is the same on all nodes, and never zero.
+// v1Generation returns a generation, the ID that an event stream must match to resume, for a cluster whose floor was
+// set in format version 1. That format stores no generation, so the result is derived from the floor. It is the same on
+// all nodes, and never zero.
 func v1Generation(floor lease.Token) (g lease.Generation) {
 	binary.LittleEndian.PutUint64(g[:], xxhash.Sum64(binary.LittleEndian.AppendUint64(nil, uint64(floor)))|1)
 	return g

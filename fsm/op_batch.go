@@ -16,7 +16,8 @@ type Batch struct {
 
 // batchable is a command that can be part of a Batch.
 type batchable interface {
-	// inBatch returns the command's role, and the resource or sequence that its result names, if any.
+	// inBatch returns whether the command acquires, renews or releases. It also returns the resource or sequence that
+	// the command's result names, if any.
 	inBatch() (_ batchRole, name string)
 	applyInBatch(s *State, caller lease.Caller) Result
 }

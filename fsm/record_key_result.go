@@ -12,11 +12,16 @@ import (
 // is resultCompactBatch followed by one varint per operation. A varint's low bits are a kind, and the rest is a number.
 // Names are omitted, because a retry repeats them.
 const (
-	compactDone  = 0 // a success without a value; the number is zero
-	compactLease = 1 // a lease; the number is its token minus the previous token
-	compactRange = 2 // a range; the number is its first value minus the previous range's last, and last-first follows
-	// compactOther is any result that the other kinds do not cover, as AppendResult encodes it. The varint's number is
-	// how many leading bytes it shares with the previous compactOther result, and its remaining bytes follow.
+	// compactDone is a success without a value. The rest of its varint is zero.
+	compactDone = 0
+	// compactLease is a lease. The rest of its varint is its token minus the token of the batch's previous lease.
+	compactLease = 1
+	// compactRange is a range of sequence values. The rest of its varint is its first value minus the last value of the
+	// batch's previous range. A second varint follows, with the range's last value minus its first.
+	compactRange = 2
+	// compactOther is any result that the other kinds do not cover, as AppendResult encodes it. The rest of the
+	// operation's varint is how many leading bytes that encoding shares with the previous compactOther result. The
+	// encoding's remaining bytes follow.
 	compactOther = 3
 
 	compactBits = 2

@@ -32,8 +32,8 @@ func (s *State) storeResult(k *keyRecord, r Result) {
 	k.result = storedResult(r, s.level)
 }
 
-// refundKey returns the idempotency key of a lease or waiter, if it has one, and refunds the key's usage to its owner.
-// The caller must store the key again or remove it.
+// refundKey returns the idempotency key of a lease or waiter, if it has one. It subtracts the idempotency key from the
+// usage of the API key that owns it, so the caller must then call setKey or remove it.
 func (s *State) refundKey(a *acquisition) (k keyRecord, ok bool) {
 	if a.key == "" {
 		return k, false
@@ -75,7 +75,8 @@ func (s *State) forgetKey(a *acquisition) {
 	}
 }
 
-// refreshResult updates a result that was stored some time ago, and marks it as replayed.
+// refreshResult prepares a stored result for a retry, and marks it as replayed. It brings the result's lease, session
+// or remaining times up to date. ago is the time since the result was stored.
 func (s *State) refreshResult(r Result, ago time.Duration) Result {
 	switch {
 	case r.Err != nil:

@@ -2,7 +2,8 @@ package fsm
 
 import "strings"
 
-// Usage is the state that belongs to one API key. It is derived from the records, and is not in snapshots.
+// Usage measures how much of the state belongs to one API key. It is computed from the leases, sessions and other
+// objects in the state, and is not stored in snapshots.
 type Usage struct {
 	Leases    int // resources held, or in a minimum hold
 	Sessions  int
@@ -11,11 +12,12 @@ type Usage struct {
 	// Keys counts idempotency keys, except those of live leases and waiters, which have limits of their own.
 	Keys      int
 	Responses int   // bytes stored under idempotency keys
-	Bytes     int64 // the estimated memory of all records of the API key
+	Bytes     int64 // the estimated memory of everything that the API key owns
 }
 
-// Estimated heap bytes of each record with its index entries, excluding text. They decide what is refused, so
-// changing one takes a new feature level.
+// Estimated heap bytes of each kind of object in the state, with its index entries but without its strings. The
+// estimates decide which requests are refused for lack of memory. All nodes must decide alike, so changing an estimate
+// needs a new feature level.
 const (
 	leaseBytes      = 88
 	waiterBytes     = 400
@@ -105,7 +107,7 @@ func (u *Usage) add(sign int, v Usage) {
 // ledger tracks usage by API key name. It does so at every feature level, to be complete when the level rises.
 type ledger struct {
 	total   Usage
-	byOwner map[string]*Usage // no entry for an owner of nothing
+	byOwner map[string]*Usage // an API key that owns nothing has no entry
 }
 
 func (l *ledger) of(owner string) Usage {

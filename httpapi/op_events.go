@@ -213,7 +213,9 @@ func (a *api) firstEvents(ctx context.Context, q *eventsQuery) (
 		case <-more:
 		case <-timeout.C:
 			if err := a.checkReady(); err != nil {
-				return nil, next, nil, err // this node is not ready, and the event ID may be valid on other nodes
+				// Report that this node is not ready, instead of events-gone, because other nodes may know the event
+				// ID.
+				return nil, next, nil, err
 			}
 			// This node is ready and still has not reached the event ID, so report events-gone. Asking for the zero ID
 			// produces that error, because the zero ID is never part of the cluster's history.

@@ -188,7 +188,7 @@ func (o *watch) Run(ctx context.Context, c *client.Client, out *streams) error {
 	printed := uint(0)
 	for e, err := range c.Events(ctx, r, began) {
 		if ctx.Err() != nil {
-			return nil // interrupted
+			return nil // an interrupt such as Ctrl-C is the normal way to stop watching
 		}
 		if err != nil {
 			return err

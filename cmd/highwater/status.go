@@ -13,12 +13,12 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// errNoLeaderSeen has no details, because status has already printed each endpoint's view.
+// errNoLeaderSeen does not name the endpoints, because status has already printed the response of each.
 var errNoLeaderSeen = &lease.Error{Code: lease.CodeNoLeader, Detail: "no endpoint knows a leader"}
 
 type status struct{ clientFlags }
 
-// Run prints the endpoints' views, in the order of --endpoints.
+// Run prints the status that each endpoint reports, in the order of --endpoints.
 func (s *status) Run(ctx context.Context, out *streams) error {
 	views := s.nodes().AskAll(ctx)
 	frozen := s.nodes().FindFrozen(ctx, views)

@@ -41,7 +41,8 @@ type Used struct {
 type Result struct {
 	// Case identifies what was checked. cases.go defines the numbers, which stay the same in every release.
 	Case int `json:"case"`
-	// Path is the write path, if one was involved.
+	// Path names the way of writing to the store that was tried, as in [Target.Paths]. It is empty if the result
+	// involves none.
 	Path     string `json:"path,omitempty"`
 	What     string `json:"what"`
 	Expected string `json:"expected"`
@@ -107,7 +108,8 @@ func (r Report) WriteText(w io.Writer) {
 	table.Flush()
 
 	list(w, "Findings and exemptions", r.Findings, func(f fence.Finding) string {
-		// Omit the finding's prefix, such as "warning: ". The report prints the finding's effect in its place.
+		// Drop a prefix such as "warning: " from the text. The line already begins with a label, "broken" or "weakens",
+		// which says how the finding affects the enforcement level.
 		if f.Effect != fence.Note {
 			f.Text = strings.TrimPrefix(f.Text, string(f.Kind)+": ")
 		}

@@ -27,8 +27,8 @@ type Options struct {
 	// and a slash.
 	Resource string
 	// Owners means that Resource holds the user's real data, not scratch data. The run then writes to no other
-	// resource, and restores the original value however it ends. It also makes up no token in the valid range, which
-	// could raise the resource's mark above the cluster's tokens.
+	// resource, and restores the original value even if the run fails. It also never invents a token that the guard
+	// could accept, because that could raise the resource's mark above the cluster's tokens.
 	Owners bool
 	// Restart restarts the store. If it is nil, the cases that need a restart are skipped.
 	Restart func(ctx context.Context) error
@@ -53,7 +53,8 @@ const (
 	restartTimeout = 2 * time.Minute
 	// restoreTimeout limits each attempt to write the original value back to the user's resource after a run.
 	restoreTimeout = 30 * time.Second
-	// maxUserValue is the largest value, in bytes, that every kind of write path can restore.
+	// maxUserValue is the largest original value, in bytes, that the user's resource may have. The run must write that
+	// value back at its end, and not every way of writing to a store can carry a larger value.
 	maxUserValue = 64 << 10
 )
 

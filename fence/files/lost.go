@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// used reports whether a directory has ever had a writer. Lock files are never removed.
+// used reports whether a directory has ever had a writer. Every writer creates a lock file, which is never removed.
 func used(dir string) bool {
 	locks, _ := os.ReadDir(filepath.Join(dir, lockDir))
 	data, err := os.Stat(filepath.Join(dir, dataDir))

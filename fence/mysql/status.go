@@ -15,7 +15,7 @@ import (
 type Reported struct {
 	Table      string    `json:"table"`
 	Account    string    `json:"account"` // includes the client's host
-	Code       string    `json:"code"`    // the SQLSTATE of the refusal
+	Code       string    `json:"code"`    // the SQLSTATE with which enforcement would have rejected the statements
 	Statements int64     `json:"statements"`
 	FirstAt    time.Time `json:"first_at"`
 	LastAt     time.Time `json:"last_at"`

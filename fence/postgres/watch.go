@@ -10,7 +10,8 @@ import (
 	"github.com/highwater/highwater/internal/printable"
 )
 
-// firstWatching is the first version of the guard that has sql/watch.sql.
+// firstWatching is the first version of the guard that rejects a token if a table of its resource is gone or lacks a
+// trigger. That check is in sql/watch.sql.
 const firstWatching = 9
 
 // lostGuards returns a finding for each guarded table that is gone or lacks a trigger, with the command that repairs

@@ -6,7 +6,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// checkWrites checks guarded writes. I7: exactly the stale writes are rejected. I6: no acknowledged write is lost.
+// checkWrites checks the guarded writes against two invariants of docs/internals/architecture.md: that exactly the
+// stale writes are rejected (I7), and that no acknowledged write is lost (I6).
 func checkWrites(records []Record, f *findings) {
 	type value struct{ resource, name string }
 	writes := map[value][]*Record{}

@@ -37,8 +37,8 @@ type State interface {
 	Taken(resource string, now time.Time) Taken
 	// Slots returns the slots of a pool that cannot be granted, lowest first.
 	Slots(pool string) []Slot
-	// SlotHistory returns the latest ended grants of a pool's visible slots, newest first. The Resources of each are
-	// only that slot.
+	// SlotHistory returns the latest ended grants of a pool's visible slots, newest first. In each grant, the field
+	// Resources lists only the slot.
 	SlotHistory(pool string, limit int, visible func(resource string) bool) []lease.TokenInfo
 }
 
@@ -97,7 +97,7 @@ type Prefixes struct {
 	Truncated bool     `json:"truncated"` // there may be more prefixes
 }
 
-// Prefix is a group of leases.
+// Prefix counts the leases whose resource names begin with one prefix.
 type Prefix struct {
 	Prefix string `json:"prefix"`
 	Leases int    `json:"leases"`

@@ -75,7 +75,7 @@ func Start(t testing.TB, cmd *exec.Cmd) *Process {
 	return p
 }
 
-// Signal sends a signal to the process. To stop it, use Pause instead of SIGSTOP.
+// Signal sends a signal to the process. To suspend the process, use Pause instead of sending SIGSTOP.
 func (p *Process) Signal(t testing.TB, s os.Signal) {
 	t.Helper()
 	if err := p.Cmd.Process.Signal(s); err != nil {

@@ -68,7 +68,10 @@ export class Fetcher implements Network {
     return this.own.slots(base);
   }
 
-  /** Distrusts the idle connections. Only the client's own are affected, because fetch cannot drop its idle ones. */
+  /**
+   * Marks the idle connections as possibly leading to a failed node, so that the next request opens a new connection.
+   * This affects only the client's own connections, because fetch cannot drop its idle connections.
+   */
   suspect(): void {
     this.own.suspect();
   }

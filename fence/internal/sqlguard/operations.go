@@ -47,12 +47,13 @@ func checkOperations(o *fence.TableOptions) error {
 	return nil
 }
 
-// Guards reports whether an operation needs a token in a table with the given normalized operations.
+// Guards reports whether an operation, such as "insert", needs a token in a table. guarded lists the table's operations
+// that need a token, in lower case. An empty list means that all do.
 func Guards(guarded []string, operation string) bool {
 	return len(guarded) == 0 || slices.Contains(guarded, operation)
 }
 
-// DescribeOperations returns the sentence for a table in which only some operations need a token.
+// DescribeOperations returns a message for the user, which says that only the operations in guarded need a token.
 func DescribeOperations(guarded []string) string {
 	return "a token is needed only to " + strings.Join(guarded, " or ") + " rows"
 }

@@ -83,7 +83,7 @@ func loadProfile(ctx context.Context, env config.EnvConfig, sdkHTTP config.HTTPC
 		cmp.Or(env.SharedCredentialsFile, config.DefaultSharedCredentialsFilename()),
 	}
 	for i, path := range paths {
-		raw, _ := os.ReadFile(path) // both files are optional
+		raw, _ := os.ReadFile(path) // ignore the error, because the config and credentials files are optional
 		text, err := textfile.Decode(raw)
 		if err != nil {
 			return aws.Config{}, fmt.Errorf("%s: %w", path, err)

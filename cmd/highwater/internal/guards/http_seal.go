@@ -12,7 +12,8 @@ import (
 	"github.com/highwater/highwater/fence/fencehttp"
 )
 
-// Disconnected is the error of a seal whose connection to a proxy was refused, ignored or broke, as it does during a restart.
+// Disconnected is the error of a seal whose connection to a proxy was refused, could not be opened in time, or broke.
+// These failures occur while the proxy restarts.
 type Disconnected struct{ Err error }
 
 func (d Disconnected) Error() string { return d.Err.Error() }
@@ -42,7 +43,8 @@ func (t sealTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 func isDisconnect(err error) bool {
 	_, socket := errors.AsType[*os.SyscallError](err)
 	op, _ := errors.AsType[*net.OpError](err)
-	ignored := op != nil && op.Op == "dial" && op.Timeout() // a proxy that is stopping lets dials time out
+	// Count a dial that has timed out, because a proxy that is stopping can leave new connections without a response.
+	ignored := op != nil && op.Op == "dial" && op.Timeout()
 	return socket || ignored || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
 		errors.Is(err, net.ErrClosed) || strings.Contains(err.Error(), "server closed idle connection") // net/http does not export this error
 }

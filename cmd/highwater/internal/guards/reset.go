@@ -22,7 +22,7 @@ type Unissued struct {
 	LastToken lease.Token `json:"last_token"`
 	// Highest is the highest of the marks, or 0 if there are none.
 	Highest lease.Token `json:"highest"`
-	// Marks are sorted by resource, so the minimum mark comes first.
+	// Marks are sorted by resource name. If the minimum mark is among them, it has an empty name and comes first.
 	Marks []fence.NamedMark `json:"marks"`
 }
 

@@ -35,14 +35,14 @@ type VolumeReport struct {
 	Data     recovery.Report `json:"data"`
 	Problem  string          `json:"problem,omitempty"`
 	DataDir  string          `json:"data_dir"`
-	Replaces []string        `json:"replaces"` // HIGHWATER_REPLACES in the pod's settings
+	Replaces []string        `json:"replaces"` // the IDs of replaced clusters, from the pod's HIGHWATER_REPLACES
 	Level    int             `json:"max_feature_level"`
 	Now      time.Time       `json:"now"`
 }
 
 type podReport struct {
 	VolumeReport
-	running   bool   // the report comes from the node's own pod, not from a worker pod
+	running   bool   // the report comes from the node's running pod, not from a temporary pod that mounts its volume
 	cluster   string // the cluster ID that the node's API reported just before the pod was inspected
 	clockSkew time.Duration
 }
@@ -55,7 +55,8 @@ func (k *Recovery) list(ctx context.Context) error {
 	return err
 }
 
-// listNodes lists the StatefulSet's nodes, including each node whose claim a scale-down has retained.
+// listNodes lists the StatefulSet's nodes. It includes each node that a scale-down has removed, if the node's
+// PersistentVolumeClaim still exists.
 func (k *Recovery) listNodes(ctx context.Context) error {
 	if err := k.list(ctx); err != nil {
 		return err
@@ -77,7 +78,8 @@ func (k *Recovery) listNodes(ctx context.Context) error {
 	return nil
 }
 
-// ordinalOf returns the ordinal of the node that owns a claim, and reports whether the claim is a node's.
+// ordinalOf returns the StatefulSet ordinal of the node that owns a PersistentVolumeClaim, given the claim's name. It
+// reports false if the claim is not a node's.
 func (k *Recovery) ordinalOf(claim string) (int, bool) {
 	suffix, found := strings.CutPrefix(claim, kubectl.ClaimOf(k.request.Name+"-"))
 	i, err := strconv.ParseUint(suffix, 10, 16)
@@ -175,8 +177,8 @@ func isPermanent(err error) bool {
 	return errors.Is(err, kubectl.ErrForbidden) || errors.Is(err, kubectl.ErrOldImage)
 }
 
-// silenceError returns the error for a running pod that cannot be asked. It does not advise deleting a claim, because
-// nothing is known about the pod's data.
+// silenceError returns the error for a pod that runs but cannot be inspected. It does not advise deleting the pod's
+// PersistentVolumeClaim, because nothing is known about the pod's data.
 func (k *Recovery) silenceError(pod string, err error) error {
 	remedy := "Correct that. If its machine is lost, make sure that it stays off, and delete the Node " + k.found.Pods[pod].Machine
 	switch {
@@ -245,8 +247,8 @@ func (k *Recovery) inspectNode(ctx context.Context, n *lostquorum.Node) (err err
 		if output, err = k.api.Exec(ctx, n.ID, execTimeout, nil, "recover-volumes", "inspect"); err != nil {
 			return k.silenceError(n.ID, err)
 		}
-	// There is no volume to read: the claim is unbound, or is being deleted and so cannot be mounted by a new pod. To
-	// be safe, assume that a bound volume has data.
+	// The node's PersistentVolumeClaim cannot be read: either it has no volume, or it is being deleted, so that no new
+	// pod can mount it. If it has a volume, assume that the volume has data, to be safe.
 	case claim.Volume == "" || claim.Deleted:
 		report.HasData = claim.Volume != ""
 		k.reports[n.ID] = report

@@ -14,7 +14,8 @@ import (
 // the user does not commit or back up the changed directory. On Kubernetes, it is stored in the StatefulSet.
 type Lineage struct {
 	Version int `json:"version"`
-	// Serial rises with each change of Recovery, so the newest copy has the highest.
+	// Serial rises with each change of the field Recovery. Among the stored copies of a Lineage, the newest therefore
+	// has the highest Serial.
 	Serial int `json:"serial"`
 	// Clusters are the IDs that the cluster has had.
 	Clusters []string `json:"clusters"`
@@ -30,7 +31,7 @@ type Lineage struct {
 // GivenUp is the address of a machine that must not run its node again.
 type GivenUp struct {
 	Node string `json:"node"`
-	// API and Cluster are each a host:port.
+	// API and Cluster are the host:port addresses of the node's HTTP API and of its port for other nodes.
 	API     string `json:"api"`
 	Cluster string `json:"cluster"`
 }

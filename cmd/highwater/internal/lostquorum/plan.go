@@ -15,7 +15,8 @@ type Plan struct {
 	Cleared []string
 }
 
-// Begins reports whether the run makes a new cluster.
+// Begins reports whether the plan creates a new cluster, instead of continuing with the cluster that an earlier run of
+// the recovery has started.
 func (p *Plan) Begins() bool { return p.Source != "" }
 
 // Plan returns the recovery's plan, and any reasons to refuse it. The caller must have checked that the cluster is down, and
@@ -36,7 +37,8 @@ func (f *Facts) Warnings() []string {
 	return nil
 }
 
-// Refusal is the error of a run that has changed nothing.
+// Refusal returns the error of a command that refuses to run for the given reasons. The error says that nothing was
+// changed.
 func Refusal(reasons []string) error {
 	return errors.New("refused, and nothing was changed:\n  " + strings.Join(reasons, "\n  "))
 }

@@ -20,14 +20,15 @@ import (
 
 // API is the HTTP API of the nodes at some URLs.
 type API interface {
-	// Ask returns a view for each URL, in order.
+	// Ask queries the node at each URL for its status, and returns the responses in the order of urls.
 	Ask(ctx context.Context, access setup.Access, urls []string) ([]survey.View, error)
-	// Health and Remove use the newest API key, and try the URLs in order.
+	// Health checks the cluster's health, and Remove removes the node id from the cluster. Both present only the first
+	// of access.APIKeys, and try the URLs in order.
 	Health(ctx context.Context, access setup.Access, urls []string) (survey.Health, error)
 	Remove(ctx context.Context, access setup.Access, urls []string, id string) error
 
 	// Responding returns those of the addresses at which anything accepts a connection. isNode reports whether
-	// addresses[0] is the API of a node whose certificate access trusts.
+	// addresses[0] is the API of a node, with a certificate that is trusted by the CAs in access.
 	Responding(ctx context.Context, access setup.Access, addresses []string) (open []string, isNode bool)
 	// BackUp writes a node's own state, which needs no quorum.
 	BackUp(ctx context.Context, access setup.Access, url string, to io.Writer) error

@@ -23,10 +23,11 @@ type Kubernetes struct {
 	api, tokenFile, caFile string
 
 	mu            sync.Mutex
-	token, issuer string // from the last successful read
+	token, issuer string // the service-account token and its issuer, from the last successful read of tokenFile
 }
 
-// NewKubernetes reads tokenFile, which also tells which issuer the API server at the URL api speaks for.
+// NewKubernetes returns a Kubernetes for the API server at the URL api. It reads the node's service-account token from
+// tokenFile, and takes that token's issuer to be the issuer whose keys the API server publishes.
 func NewKubernetes(api, tokenFile, caFile string) (*Kubernetes, error) {
 	k := &Kubernetes{api: strings.TrimSuffix(api, "/"), tokenFile: tokenFile, caFile: caFile}
 	return k, k.readToken()

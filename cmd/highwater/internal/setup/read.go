@@ -22,14 +22,14 @@ type configuration struct {
 	members  []*member
 	names    []string // the cluster's host names, which every certificate has
 	warnings []string
-	inputs   map[string]string // the result of readInputs, before anything was parsed
+	inputs   map[string]string // the files' contents by path, as first read, to detect later edits
 
 	inherit bool   // whether new nodes get the settings and files that all other nodes share
 	bundle  []byte // the new content of the CA file, if this update is a step of a CA rotation that changes it
 	signer  string // the directory of the CA that signs certificates, if a CA rotation changes it
 }
 
-// member is a node that has a directory, or is getting one.
+// member is a node that has a subdirectory in the cluster's directory, or gets one in this update.
 type member struct {
 	Written
 	settings  *envFile

@@ -29,7 +29,7 @@ func (d Destination) String() string {
 	return d.Endpoint + " (" + d.Address + ")"
 }
 
-// Destinations looks up the endpoints' names. The result is in the order of the flag.
+// Destinations looks up the endpoints' host names, and returns the destinations in the order of e.URLs.
 func (e Endpoints) Destinations(ctx context.Context) []Destination {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
@@ -93,7 +93,8 @@ func (e Endpoints) ClientOf(d Destination) (*client.Client, error) {
 	return client.New(config)
 }
 
-// LeadsTo reports whether a destination has the port of a host:port, and its name or one of its IP addresses.
+// LeadsTo reports whether the destination reaches address, which is a host:port. The ports must be equal, and the hosts
+// must have the same name or share an IP address.
 func (d Destination) LeadsTo(ctx context.Context, address string) bool {
 	host, port, _ := net.SplitHostPort(address)
 	u, err := url.Parse(d.Endpoint)

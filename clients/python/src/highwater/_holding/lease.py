@@ -28,13 +28,13 @@ class BaseLease(ABC):
         self.slot: int | None = grant.slot
         """The slot's number if the lease was acquired with `limit`, and otherwise None."""
         self.holder: str = grant.holder
-        """The holder name under which the lease was granted."""
+        """The holder's name, as sent with the request for the lease."""
         self.token: int = grant.token
         """The fencing token to present with every write."""
         self._grant = grant
         self._pid = os.getpid()
         self._received = False  # whether the hold's block has started with this lease
-        self._late = False  # whether a late-renewal event has been sent for the current delay
+        self._late = False  # whether a late-renewal event has been sent since the last successful renewal
         self._released = False
         self._max_hold = self._limit = math.inf  # max_hold in seconds, and the clock time at which it runs out
         self._cause: LeaseLost | None = None
@@ -117,9 +117,15 @@ class Lease(BaseLease):
         """Only the client creates leases."""
         super().__init__(grant)
         self.lost: threading.Event = _Event(self._is_lost)
-        """Is set if the lease is lost before the block ends. Sleep with `lease.lost.wait(seconds)` to wake up then."""
+        """An event that is set if the lease is lost before the `with` block ends.
+
+        To sleep, but wake up on a loss, call `lease.lost.wait(seconds)`.
+        """
         self.ended: threading.Event = _Event(self._has_ended)
-        """Is set when the lease is lost or the block ends. Work that can outlive the block should watch it."""
+        """An event that is set when the lease is lost or the `with` block ends.
+
+        Work that can outlive the block should watch this event.
+        """
 
     def _notify(self) -> None:
         if self._cause:
@@ -134,15 +140,19 @@ class AsyncLease(BaseLease):
         """Only the client creates leases."""
         super().__init__(grant)
         self.lost: asyncio.Event = _AsyncEvent(self._is_lost)
-        """Is set if the lease is lost before the block ends."""
+        """An event that is set if the lease is lost before the `async with` block ends."""
         self.ended: asyncio.Event = _AsyncEvent(self._has_ended)
-        """Is set when the lease is lost or the block ends. A task that can outlive the block should watch it."""
+        """An event that is set when the lease is lost or the `async with` block ends.
+
+        A task that can outlive the block should watch this event.
+        """
         self._loop = loop
         # Keep only a weak reference, so that an `async with` block that was abandoned can be garbage collected.
         self._on_loss = weakref.ref(on_loss)
 
     def _notify(self) -> None:
-        with contextlib.suppress(RuntimeError):  # the holder's loop is closed
+        # Ignore the error of an event loop that is closed, because no task is left there to notify.
+        with contextlib.suppress(RuntimeError):
             self._loop.call_soon_threadsafe(self.ended.set)
             if self._cause:
                 self._loop.call_soon_threadsafe(self.lost.set)

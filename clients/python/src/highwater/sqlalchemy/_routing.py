@@ -21,12 +21,12 @@ def writer(session: Any, has_guard: Callable[[Any], bool]) -> Any:
     if type(session).get_bind is Session.get_bind and not private.table_binds(session) and session.bind:
         return session.bind
     default, binds = [], private.table_binds(session)
-    with suppress(Exception):  # the session has no default bind
+    with suppress(Exception):  # raised if the session has no default bind; `default` then stays empty
         default.append(_route(session, session.get_bind, None))
     if default and default[0].engine in _guarded:
         return default[0]
     for mapper in (mapper for registry in private.mapper_registries(mapperlib)() for mapper in registry.mappers):
-        with suppress(Exception):  # the session has no bind for this mapper
+        with suppress(Exception):  # skip a mapper for which the session has no bind
             binds.append(_route(session, session.get_bind, mapper))
     binds = list(dict.fromkeys(default + binds))
     if len(binds) > 1:
@@ -71,7 +71,10 @@ def _route(session: Any, get_bind: Any, mapper: Any, **options: Any) -> Any:
 
 @contextmanager
 def reading_from(session: Any, engine: Any) -> Iterator[None]:
-    """Make a routing session read from the engine whatever it would write there, and not from a replica."""
+    """Send a session's reads to `engine`, instead of a replica, for each table whose writes go to `engine`.
+
+    This applies only to a session that routes its statements by overriding `get_bind`.
+    """
     def get_bind(mapper: Any = None, clause: Any = None, **options: Any) -> Any:
         bind = None if getattr(clause, "is_dml", False) else _route(session, route, mapper, **options)
         return bind if bind and bind.engine is engine else route(mapper, clause=clause, **options)

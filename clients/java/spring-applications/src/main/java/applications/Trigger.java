@@ -32,7 +32,8 @@ enum Trigger {
    * Runs a job, and throws its failure.
    *
    * @param before runs just before the lease is taken
-   * @param unrelated runs on a thread that has passed its lock to another
+   * @param unrelated other work, which only REQUEST_THEN_WORKER runs: on the thread that took the
+   *     lock, after its web request has ended and before a worker thread runs the job
    */
   void run(
       ApplicationContext context,

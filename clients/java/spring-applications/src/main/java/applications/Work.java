@@ -258,8 +258,9 @@ final class Work implements AutoCloseable {
   }
 
   /**
-   * Wraps the repository's calls in JDBC transactions if the design has a metadata manager, as
-   * Spring Batch does for its JDBC job repository.
+   * Wraps the job repository's calls in JDBC transactions, as Spring Batch does for its JDBC job
+   * repository. Returns the repository unchanged if the application's {@link Design} has no
+   * separate transaction manager for Spring Batch's metadata.
    */
   private Object withMetadataTransactions(Object repository) {
     TransactionManager manager =

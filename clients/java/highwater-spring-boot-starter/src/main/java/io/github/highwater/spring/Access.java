@@ -10,8 +10,12 @@ import java.sql.Statement;
 /** What a connection can do with guarded data. */
 enum Access {
   NONE, // the database has no guard
-  READER, // the connection may not call the guard, but may read a guarded primary
-  READ_ONLY, // the connection cannot seal while its server or session is read-only
+  // The database is a guarded primary. The connection is not allowed to call the guard, but may be
+  // able to read the data.
+  READER,
+  // The connection is allowed to call the guard, but its server or session is read-only for now, so
+  // it cannot seal.
+  READ_ONLY,
   // A primary on which the user may not call the guard, and MariaDB or MySQL hides from that user
   // whether there is a guard.
   UNKNOWN_PRIMARY,

@@ -61,8 +61,8 @@ final class FencingPostProcessor implements BeanPostProcessor, PriorityOrdered {
       return aware;
     }
     // A data source that wraps one of our proxies needs no proxy of its own, unless it is a
-    // HikariCP pool. A pool borrows each connection only once, so the inner proxy would not see the
-    // work borrow it.
+    // HikariCP pool. A pool gets each connection from the inner proxy once, and then lends it many
+    // times. The inner proxy would not see the application borrow the connection.
     boolean isPool = dataSource.getClass().getName().equals("com.zaxxer.hikari.HikariDataSource");
     if (!isPool && DataSourceHook.behind(dataSource).isPresent()) {
       return dataSource;
@@ -72,9 +72,9 @@ final class FencingPostProcessor implements BeanPostProcessor, PriorityOrdered {
   }
 
   /**
-   * Returns the proxy that intercepts a data source's connections, or the data source itself if it
-   * has none. For a final class, the proxy has only the DataSource interface. It cannot replace the
-   * bean then, but it suffices as the target of one of Spring's wrappers.
+   * Returns the proxy that intercepts a data source's connections. If no such proxy exists, it
+   * returns the data source itself. The proxy of a final class has only the DataSource interface.
+   * That proxy cannot replace the bean, but it suffices as the target of one of Spring's wrappers.
    */
   @SuppressWarnings("ReferenceEquality")
   private DataSource withHook(DataSource dataSource) {
