@@ -36,7 +36,7 @@ func (r *Register) statement(first, second string) {
 		RETURNING version, over`, first, second)
 }
 
-// NewSQLite creates a register in a new file.
+// NewSQLite creates a [Register], a guarded table for test writes, in a new SQLite file.
 func NewSQLite(ctx context.Context, file string) (*Register, error) {
 	f, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o644)
 	if err != nil {
@@ -60,7 +60,8 @@ func NewSQLite(ctx context.Context, file string) (*Register, error) {
 	return r, nil
 }
 
-// NewPostgres creates a register in a database, or opens the existing register.
+// NewPostgres creates a [Register], a guarded table for test writes, in the PostgreSQL database at url. If the table
+// exists, it is reused.
 func NewPostgres(ctx context.Context, url string) (*Register, error) {
 	config, err := pgx.ParseConfig(url)
 	if err != nil {
@@ -92,7 +93,7 @@ func NewPostgres(ctx context.Context, url string) (*Register, error) {
 // Close disconnects from the database, and leaves the table in place.
 func (r *Register) Close() error { return r.db.Close() }
 
-// Write writes to a register with a lease's token, whether or not the lease is still live.
+// Write writes the resource's row in the guarded table to, and presents token whether or not its lease is still live.
 func (c *Caller) Write(ctx context.Context, to *Register, resource, holder string, token lease.Token) Record {
 	r := Record{Client: c.Name, Op: OpWrite, Name: resource, Endpoint: to.kind, Holder: holder, Token: token, Invoke: c.history.Now()}
 	ctx = fence.WithToken(ctx, fence.Token{Resource: resource, Number: int64(token), Holder: holder})

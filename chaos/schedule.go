@@ -26,8 +26,8 @@ func (r *run) injectFaults() {
 	for n := uint64(1); r.faultCtx.Err() == nil; n++ {
 		pause(r.faultCtx, time.Duration(random.IntN(800))*time.Millisecond)
 		if len(r.Tolerate) > 0 {
-			// Pause between two faults. The checker excuses a lost lease if two faults are closer together than this
-			// pause, so the run would prove nothing about either fault.
+			// Keep the faults apart. The checker accepts the loss of a lease if two faults overlap the last two thirds
+			// of its TTL. Without this pause, a fault that wrongly ends a lease could therefore go unreported.
 			pause(r.faultCtx, holdTTL*2/3)
 		}
 		if len(kinds) == 0 || r.faultCtx.Err() != nil {
@@ -103,7 +103,8 @@ func (r *run) inject(f fault, e episode) Record {
 	return record
 }
 
-// noteOvertime tells the user of an existing cluster why the run continues, if Duration passes before finished is called.
+// noteOvertime sends the progress message why if Config.Duration passes before finished is called, to explain why the
+// run has not ended. It does nothing if the run has started its own cluster.
 func (r *run) noteOvertime(why string) (finished func()) {
 	if r.existing == nil {
 		return func() {}
@@ -115,13 +116,14 @@ func (r *run) noteOvertime(why string) (finished func()) {
 	})
 	return func() {
 		if !stop() {
-			<-noted // calls of Note must not overlap
+			<-noted // wait until the message is sent, because calls of Config.Note must not overlap
 		}
 	}
 }
 
-// returnTime is the least time that a node gets to become healthy after a fault command has exited, in a run with
-// Config.Tolerate. The command may leave the restart to a supervisor, such as systemd.
+// returnTime is the least time that a node gets to become healthy after a fault command has exited. It applies if the
+// run has commands that must cost no holder its lease (Config.Tolerate). Such a command may leave the node's restart to
+// a supervisor, such as systemd.
 const returnTime = time.Minute
 
 // awaitRecovery waits until the cluster is healthy after a fault, and reports whether it is.
@@ -138,8 +140,8 @@ func (r *run) awaitRecovery(f fault) bool {
 			return
 		}
 		pause(ctx, returnTime)
-		// The minimum time for the recovery has passed, but keep waiting until the run ends. The next command of
-		// Config.Tolerate could not start anyway, because it needs a healthy cluster.
+		// The cluster has had returnTime to recover, but keep waiting until Config.Duration has passed. Giving up
+		// earlier would gain nothing, because the next fault command needs a healthy cluster.
 		select {
 		case <-r.faultCtx.Done():
 		case <-ctx.Done():
@@ -156,8 +158,8 @@ func (r *run) awaitRecovery(f fault) bool {
 	return err == nil
 }
 
-// awaitOwnCluster is awaitRecovery for the run's own nodes. A node that has exited by itself is a violation, and is
-// restarted.
+// awaitOwnCluster waits until the cluster that the run has started is healthy after a fault, and reports whether it is.
+// If a node has exited by itself, it records that as a violation, which fails the run, and restarts the node.
 func (r *run) awaitOwnCluster() bool {
 	c := r.injector.cluster
 	for i := range c.Size() {
@@ -168,7 +170,8 @@ func (r *run) awaitOwnCluster() bool {
 			}
 		}
 	}
-	// Use a new timeout that starts at the end of the fault, because the fault may have used up repairCtx.
+	// Give the recovery a timeout of its own. repairCtx, which limits the repair of the last fault, may already have
+	// ended.
 	ctx, stop := withRunningTimeout(context.WithoutCancel(r.repairCtx), 2*repairTime)
 	defer stop()
 	if err := launcher.AwaitHealthy(ctx, c); err != nil {

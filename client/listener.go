@@ -33,7 +33,7 @@ type Event struct {
 	Resource  string          // the resource of a lease that is lost, or whose renewal is late
 	Token     lease.Token     // the token of a lease that is lost, or whose renewal is late
 	Session   lease.SessionID // the ID of a session that is lost, or whose renewal is late
-	Remaining time.Duration   // the time until the deadline, with a late renewal
+	Remaining time.Duration   // for EventLateRenewal, the time until the lease or session expires
 	Cause     error
 	Dropped   int // how many events before this one were discarded because the listener was slow
 }
@@ -43,7 +43,7 @@ const maxPendingEvents = 4096
 
 // listener delivers events in order, on a goroutine that runs only while events are pending.
 type listener struct {
-	receive func(Event) // may be nil
+	receive func(Event) // nil if the application has no listener; events are then discarded
 
 	mu         sync.Mutex
 	pending    []Event

@@ -18,8 +18,9 @@ import (
 )
 
 const (
-	// The leader is probed for its freshness every probeInterval. The connection is closed if a probe takes
-	// longer than probeTimeout.
+	// A follower sends the leader a probe every probeInterval. A probe is a request for the leader's log index and
+	// digest, from which the follower learns whether its own state is current. The connection is closed if a probe
+	// takes longer than probeTimeout.
 	probeInterval = 250 * time.Millisecond
 	probeTimeout  = 3 * time.Second
 	// drainTime is how long the connection to a former leader stays open for outstanding responses.
@@ -35,8 +36,8 @@ type forwardClient struct {
 	conn *outbound
 }
 
-// connect returns the connection to l, dialing in the background if necessary. It returns nil unless l is
-// another node and this one is running.
+// connect returns the connection to the leader l, dialing in the background if necessary. It returns nil if no leader
+// is known, if this node is the leader, or if this node is stopping.
 func (f *forwardClient) connect(l *leaderView) *outbound {
 	n := f.node
 	if !l.known() || l.self || n.ctx.Err() != nil {
@@ -72,8 +73,8 @@ type outbound struct {
 	sent   map[uint64]*call // the sent calls by ID, including partly written ones
 	lastID uint64
 
-	probe   *call     // the outstanding probe
-	probeAt time.Time // when the probe was sent
+	probe   *call     // the request for the leader's log index and digest that awaits its response, if any
+	probeAt time.Time // when the request in the field probe was queued
 }
 
 // add queues a call. It returns false if the connection is broken or full.
@@ -201,7 +202,8 @@ func (o *outbound) take(batch []*call) ([]*call, bool) {
 	return batch, true
 }
 
-// sendProbe queues a probe unless one is outstanding. It returns false if the outstanding probe has timed out.
+// sendProbe queues a probe, which asks the leader for its log index and digest, unless an earlier probe still awaits
+// its response. It returns false if that earlier probe has timed out.
 func (o *outbound) sendProbe() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -283,7 +285,8 @@ func (o *outbound) handleNotice(data []byte) (err error) {
 	return err
 }
 
-// handleProbeResponse records the leader's response to a probe: the index, age and digest of its state.
+// handleProbeResponse records what the leader has reported about its state: the log index, the digest, and how long ago
+// the state was last known to be current.
 func (o *outbound) handleProbeResponse(term uint64, sent time.Time, data []byte) error {
 	f := frameReader{b: data}
 	index, age, digest := f.uvarint(), f.uvarint(), f.uvarint()

@@ -27,7 +27,7 @@ func appendText[T ~string | ~[]byte](dst []byte, s T) []byte {
 type reader struct {
 	b    []byte
 	off  int
-	text string // the rest of b, copied at the first string; all decoded strings share this one allocation
+	text string // a copy of b from its first string onward; decoded strings are slices of it, to save allocations
 	err  error
 }
 

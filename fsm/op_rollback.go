@@ -41,8 +41,9 @@ func (c AdvanceFloor) apply(s *State) Result {
 	return Result{}
 }
 
-// MarkUnprotected records why AdvanceFloor was due but could not be proposed; see Info.Unprotected. AdvanceFloor,
-// RaiseFloor and Restore clear the reason.
+// MarkUnprotected records that tokens may repeat: the storage may have been rolled back, and the leader could not
+// safely advance the floor. Reason says why not, and appears in Info.Unprotected. AdvanceFloor, RaiseFloor and Restore
+// clear the reason.
 type MarkUnprotected struct{ Reason string }
 
 var opMarkUnprotected = define(21, LevelRollback, leaderOnly, addsNothing, repeatable, func(r reader) (Command, error) {

@@ -10,7 +10,8 @@ import (
 // State is the replicated state. It is pure: the same entries give the same bytes on every node. It is not safe for
 // concurrent use; [Machine] is.
 //
-// Snapshots share its records, so they are immutable: a change replaces the record.
+// Snapshots share the state's records, such as sessions and waiters. So never modify a record: replace it with a
+// changed copy.
 type State struct {
 	scalars
 	leases     leaseTable
@@ -20,7 +21,7 @@ type State struct {
 	waiters    btree.Map[uint64, *waiter]  // by arrival
 	sequences  btree.Map[string, sequence] // by name
 	frozen     int                         // how many sequences are frozen
-	creators   btree.Map[string, string]   // API key names, by sequence
+	creators   btree.Map[string, string]   // by sequence: the name of the API key that created it
 	tombstones btree.Map[uint64, sequence] // deleted sequences, by nameHash
 	keys       keyTable
 	history    history
@@ -28,9 +29,9 @@ type State struct {
 	staged     *stagedRestore // nil unless a restore is in progress
 
 	// Indexes. They are derived from the tables above, and are not in snapshots.
-	requests     btree.Map[string, requestRef] // by request ID: waiters, and leases with indexedByRequest
+	requests     btree.Map[string, requestRef] // by request ID: waiters, and leases whose indexedByRequest is set
 	queues       *btree.BTreeG[queueEntry]
-	queueLengths btree.Map[string, int] // no entry for an empty queue
+	queueLengths btree.Map[string, int] // the number of waiters, by queue name; empty queues are absent
 	poolEntries  *btree.BTreeG[poolEntry]
 	freedSlots   *btree.BTreeG[slot] // slots of pools that the current entry has freed, and that a waiter could take
 	// members has each session's leases and waiters, as keys without values; see memberKey.
@@ -49,7 +50,7 @@ type State struct {
 // entryEffects collects the effects of the entry that is being applied. It is zero between entries.
 type entryEffects struct {
 	wall      int64  // the leader's wall clock, Unix ms
-	v1        bool   // the entry has version 1
+	v1        bool   // the entry has format version 1, and so records no events and no history
 	lastEvent uint32 // the number of the entry's last event
 	settled   []Settled
 	freed     []string                // resources whose first waiters may be grantable

@@ -35,7 +35,8 @@ func canonicalArgs(parser *kong.Kong, args []string) []string {
 		}
 		return slices.Concat(rest[1:1+commandWords(parser, rest[1:])], []string{"--help"})
 	}
-	// A daemon's command must come first, because main looks for it there to run the process as a daemon.
+	// Do not move flags behind a long-running command such as serve. main sets the process up as a daemon only if the
+	// command comes first in the original arguments.
 	if _, ok := daemonCommand(rest); ok {
 		return args
 	}

@@ -35,8 +35,8 @@ type clientFlags struct {
 	printFlags
 }
 
-// bindClient creates the client and makes it available to the command's Run method. execute calls it, because a kong
-// hook would turn its error into a usage error.
+// bindClient creates the client and makes it available to the command's Run method. The function execute calls it just
+// before Run. It is not a kong hook, because kong would report a hook's error as a usage error.
 func (f clientFlags) bindClient(command *kong.Context) error {
 	c, err := f.client()
 	command.Bind(c)

@@ -9,8 +9,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// useProxy adds the proxy of --fence-proxy to the targets to seal. Like the command's requests, the seal does not go
-// through another HTTP proxy.
+// useProxy adds the fencing proxy at the URL text, from --fence-proxy, to the targets to seal. The seal bypasses any
+// HTTP proxy that the environment names, as the job's own requests do.
 func (l *lockJob) useProxy(ctx context.Context, text string) (err error) {
 	if l.proxy, err = parseFenceProxy(text); err != nil {
 		return err

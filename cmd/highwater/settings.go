@@ -35,7 +35,8 @@ func isPathFlag(flag *kong.Flag) bool {
 	return flag.Name == "dir" || strings.HasSuffix(flag.Name, "-dir") || strings.HasPrefix(flag.PlaceHolder, "FILE")
 }
 
-// cleaningMapper cleans a value before the flag's own mapper parses it.
+// cleaningMapper removes stray quotes and white space from a flag's value, before the flag's own mapper parses the
+// value.
 type cleaningMapper struct {
 	kong.Mapper
 	isBool, isPath bool

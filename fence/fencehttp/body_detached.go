@@ -31,14 +31,15 @@ type detachedBody struct {
 	source io.Reader
 	ended  chan struct{} // closed once source is no longer read
 
-	mu     sync.Mutex // held while the coroutine runs
+	mu     sync.Mutex // held while the coroutine that reads source is running
 	next   func() (int, error, bool)
 	buffer []byte // the buffer for the next read, cut to the read's length
 
-	open    context.Context
-	close   context.CancelCauseFunc
-	conn    atomic.Pointer[patientConn] // the connection to the service; nil if Config.Transport is set
-	watched *patientConn                // the last connection whose end Read has arranged to close this body
+	open  context.Context
+	close context.CancelCauseFunc
+	conn  atomic.Pointer[patientConn] // the connection to the service; nil if Config.Transport is set
+	// watched is the last value of conn that Read has seen. When that connection ends, this body is closed.
+	watched *patientConn
 }
 
 func newDetachedBody(source io.Reader) *detachedBody {

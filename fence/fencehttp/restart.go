@@ -26,7 +26,9 @@ func (p *Proxy) reviewLastStop() {
 		return
 	case p.store.IsNew():
 		doubt = "the state directory is new"
-	case age < 0 || age > p.quarantine: // without a recent orderly stop, the state may come from a backup
+	case age < 0 || age > p.quarantine:
+		// No proxy has stopped in an orderly way recently, so the state may come from a backup, and lack requests that
+		// are still running.
 		doubt = "the state directory shows no recent orderly stop"
 	default:
 		return
@@ -47,15 +49,17 @@ func (p *Proxy) reviewLastStop() {
 // until Config.Quarantine has passed.
 func (p *Proxy) noteUnrecordedRequest() { p.unrecordedUntil.Store(new(time.Now().Add(p.quarantine))) }
 
-// recordStop stores that the proxy has stopped in an orderly way, and that no request is still running, as far as each
-// is certain. Without these records the next proxy delays tokens, so a failure to store them is safe.
+// recordStop stores two facts for the next proxy, each only if it is certain: that this proxy has stopped in an orderly
+// way, and that no request is still running. A failure to store them is safe, because the next proxy then assumes that
+// requests may still be running.
 func (p *Proxy) recordStop() {
 	now := time.Now()
 	if !now.Before(p.earlierRequestsEnd) {
 		_ = p.store.RecordStop(p.rules.String())
 	}
-	// Read this count before unrecordedUntil. A request without a token that ends with an unknown outcome sets
-	// unrecordedUntil before it decrements the count, so this order cannot miss it.
+	// Read the number of running requests without a token before reading unrecordedUntil. If such a request ends with
+	// an unknown outcome, it first sets unrecordedUntil, and then decrements the number. So at least one of the two
+	// reads shows the request.
 	unguarded := p.unguarded.Load()
 	inFlight, quarantined := p.gates.Activity()
 	until := p.unrecordedUntil.Load()

@@ -59,7 +59,8 @@ type statement struct {
 	creates *object
 	// standIn creates a trigger that guards the table while this statement's trigger is recreated.
 	standIn *statement
-	// option is the option that the statement validates, and requirement describes its valid values.
+	// If option is set, a failure of the statement means that the installation option of that name is invalid.
+	// requirement describes the option's valid values, for the error message.
 	option, requirement string
 }
 
@@ -76,7 +77,8 @@ func (s statement) all() []string {
 	return []string{s.creates.drop(), s.sql}
 }
 
-// dialect resolves the version comments of a script, as a server does when it stores the text.
+// dialect resolves the comments that only MariaDB or only MySQL executes, such as /*M! … */. Like the server when it
+// stores a script, it keeps the content of the server's own comments, and drops the other server's.
 type dialect func(script string) string
 
 var comments = regexp.MustCompile(`(?s)/\*(M!|!80000)(.*?)\*/`)
@@ -107,8 +109,8 @@ func dialectOf(ctx context.Context, q sqlrows.Querier) (dialect, error) {
 	return mySQL, err
 }
 
-// schema returns the statements that create the tables, procedures and triggers of the database fence, which all
-// guarded tables share.
+// schema returns the statements that create the tables, procedures and triggers that all guarded tables share. These
+// are in the database named "fence".
 func (d dialect) schema(lockTimeout time.Duration) []statement {
 	return d.parse(lockTimeout, tablesSQL, announceSQL, claimsSQL, evictionSQL, rowsSQL, exemptionsSQL, watchedSQL)
 }
@@ -127,7 +129,8 @@ func (d dialect) parse(lockTimeout time.Duration, files ...string) (all []statem
 	return all
 }
 
-// parseStatement recognizes the procedure or trigger that a statement creates in the database fence.
+// parseStatement returns the statement with the given text. If the text creates a procedure or a trigger, which is then
+// in the database named "fence", the result describes that object.
 func parseStatement(text string) statement {
 	if !strings.HasPrefix(text, "CREATE DEFINER=") {
 		return statement{sql: text}
@@ -148,11 +151,13 @@ func tooNew(installed int) error {
 		"upgrade highwater")
 }
 
-// folded collapses each run of white space to one space. A server leaves white space in place of a comment.
+// folded collapses each run of white space to one space, so that the guard's SQL can be compared with the text that a
+// server has stored. The two can differ in white space, which a server leaves in place of a comment.
 func folded(text string) string { return strings.Join(strings.Fields(text), " ") }
 
-// objects returns the procedures and triggers of a database; outside the database fence, only triggers with the guard's
-// prefix. An unexpected definer or sql_mode is appended to the body, so that the object compares as modified.
+// objects returns the procedures and triggers of a database. In any database but the one named "fence", it skips the
+// triggers whose names lack the guard's prefix. An unexpected definer or sql_mode is appended to the body, so that the
+// object compares as modified.
 //
 // Trigger bodies come from SHOW CREATE TRIGGER, because information_schema rewrites literals, such as N'x' to 'x'.
 // Triggers whose table has been replaced by a view are skipped: showing one crashes MariaDB 10.11.

@@ -14,8 +14,11 @@ import (
 const DefaultLockTimeout = sqlguard.DefaultLockTimeout
 
 // InstallOptions selects the table to guard; [fence.TableOptions] describes the fields. All tables of a database share
-// marks. In PostgreSQL, Resource must be immutable, LockTimeout is whole milliseconds, maintenance lasts until the
-// transaction ends, and NoTransaction omits BEGIN and COMMIT.
+// marks. In PostgreSQL:
+//   - Resource must be an immutable expression.
+//   - LockTimeout must be whole milliseconds.
+//   - After calling fence.maintenance, one of the Maintainers may write without tokens until its transaction ends.
+//   - NoTransaction omits BEGIN and COMMIT.
 type InstallOptions fence.TableOptions
 
 // check validates the options and fills in defaults.

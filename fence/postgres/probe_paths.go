@@ -34,7 +34,7 @@ func writePaths(server int, superuser bool) []sqlprobe.Path {
 		sqlprobe.SQL("writable CTE", "with w as ("+updateLast+" returning 1) select from w"),
 		sqlprobe.SQL("view", "update fence_verify.view set value = {v} where resource = {r}"),
 		sqlprobe.SQL("function", "select fence_verify.save({r}, {v})"),
-		sqlprobe.SQL("DO block", // a DO block takes no parameters
+		sqlprobe.SQL("DO block", // a DO block takes no parameters, so pass the values through settings
 			"select set_config('fence_verify.resource', {r}, true), set_config('fence_verify.value', {v}, true)",
 			`do $$ begin
 				perform fence_verify.save(current_setting('fence_verify.resource'), current_setting('fence_verify.value'));

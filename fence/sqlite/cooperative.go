@@ -69,7 +69,8 @@ func UninstallCooperativeAndTable(ctx context.Context, db *sql.DB, table string,
 	})
 }
 
-// cooperative adds a finding if the database has a cooperative guard, or if it has no guard at all.
+// cooperative records in the status whether the database has a cooperative guard, and if so, adds a note about it. If
+// the database has neither that guard nor a guarded table, it reports the guard as broken.
 func (v inspection) cooperative() (err error) {
 	if v.to.Cooperative, err = hasTable(v.ctx, v.tx, cooperativeTable); err != nil {
 		return err

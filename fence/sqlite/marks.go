@@ -90,8 +90,9 @@ func Raise(ctx context.Context, db *sql.DB, resource string, to lease.Token) (ra
 	return raised, err
 }
 
-// withoutTriggers drops the triggers on the marks and settings whose text contains message, calls do, and recreates
-// them. No other transaction sees them missing. After an error, the caller must roll back.
+// withoutTriggers drops some triggers on the guard's tables of marks and settings, calls do, and recreates them. It
+// selects the triggers whose SQL contains message. No other transaction sees them missing. After an error, the caller
+// must roll back.
 func withoutTriggers(ctx context.Context, tx *sql.Tx, message string, do func() error) error {
 	triggers, err := sqlrows.Collect(ctx, tx, func(o *object) []any { return []any{&o.name, &o.sql} },
 		`SELECT name, sql FROM sqlite_schema

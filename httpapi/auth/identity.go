@@ -97,7 +97,7 @@ type identity struct {
 // subjects indexes the auth file's lines for one issuer by their subject, without any trailing "*".
 type subjects struct {
 	exact, prefixes map[string][]identity
-	prefixLengths   []int // longest first
+	prefixLengths   []int // the lengths of the keys of prefixes, longest first
 }
 
 func indexIdentities(keys table) map[string]*subjects {

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// FreeBytes is how much of a request body or a response needs no reservation. The connection limit bounds the total
-	// of these bytes.
+	// FreeBytes is how much of a request body or a response is not counted against the memory budget. The connection
+	// limit bounds the total of these bytes.
 	FreeBytes = 16 << 10
 	// Once a request's headers exceed freeHeaderBytes, they must reserve headerCost bytes of the memory budget. Parsed
 	// headers can be many times larger than their text.
@@ -38,7 +38,7 @@ type conn struct {
 	net.Conn
 	socket  net.Conn // the connection below TLS; closing it never blocks, unlike closing a TLS connection
 	limiter *Limiter
-	unread  []byte // the start of a request; see [Socket.ReturnToHTTP]
+	unread  []byte // the first bytes of a request, which [Socket.ReturnToHTTP] has consumed and Read must return
 
 	state            atomic.Int32 // an http.ConnState
 	reading, writing atomic.Int64 // when the Read or Write in progress began, or zero
@@ -48,7 +48,7 @@ type conn struct {
 	header            atomic.Pointer[Reservation]
 	evicted, timedOut atomic.Bool
 	halfClosed        atomic.Bool
-	executing         atomic.Bool // a request of a [Socket] is being executed
+	executing         atomic.Bool // a handler has taken the connection over as a [Socket], and is executing a request
 	// readInterrupted and writeInterrupted mean that the server has interrupted a transfer, by setting a deadline in
 	// the past. The resulting timeout is not reported as a slow client.
 	readInterrupted, writeInterrupted atomic.Bool

@@ -20,7 +20,8 @@ var encoding = base64.RawURLEncoding
 // For returns the user name for a proxy URL that carries a token of the given resource.
 func For(resource string) string { return Prefix + encoding.EncodeToString([]byte(resource)) }
 
-// Resource is the inverse of [For]. The name that it returns is unchecked.
+// Resource decodes the resource's name from a proxy URL's user name, which [For] has encoded. named is false if the
+// user name contains no resource name. The decoded name is not validated.
 func Resource(user string) (name string, named bool, _ error) {
 	encoded, named := strings.CutPrefix(user, Prefix)
 	if !named {

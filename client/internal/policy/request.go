@@ -5,7 +5,7 @@ import "time"
 // Kind is what a call does.
 type Kind string
 
-// The kinds of calls.
+// The kinds of calls that a client makes to the cluster.
 const (
 	Read    Kind = "read"
 	Write   Kind = "write"   // any write that is not a Wait, Renewal or Release
@@ -14,7 +14,7 @@ const (
 	Release Kind = "release" // a release, or the withdrawal of an acquire
 )
 
-// Request describes a call.
+// Request describes a call to the cluster: what it does, and the limits on its retries.
 type Request struct {
 	Kind Kind
 	// Timeout is how long the caller waits, including any time in a resource's queue. It may be Never.
@@ -22,8 +22,8 @@ type Request struct {
 	// RetryFor is how long after the call began a new attempt may start. Each endpoint gets one attempt even after that.
 	// A client library that has no separate setting for retries sets it to Timeout.
 	RetryFor time.Duration
-	// Patience, if set, is a longer time to wait for a response before the call is also sent to the next endpoint. It is
-	// for calls that are costly to execute twice.
+	// Patience, if set, lengthens the usual wait for a response, after which the call is also sent to the next
+	// endpoint. It is for calls that are costly to execute twice.
 	Patience time.Duration
 	// Once forbids a new attempt while an earlier attempt may have been applied. It is for calls that are unsafe to
 	// repeat, such as some administrative calls.
@@ -33,9 +33,9 @@ type Request struct {
 // Outcome is what an unsuccessful attempt proves.
 type Outcome string
 
-// The outcomes. All but Unknown and Queued mean that the attempt changed nothing.
+// The outcomes of an unsuccessful attempt. All but Unknown and Queued mean that the attempt changed nothing.
 const (
-	Decided     Outcome = "decided"     // a final refusal, such as lease-held, that covers earlier attempts too
+	Decided     Outcome = "decided"     // a final refusal, such as lease-held; it is the result of earlier attempts too
 	Rejected    Outcome = "rejected"    // a refusal that a retry would not change, such as a bad request
 	Denied      Outcome = "denied"      // a 403: the API key lacks a permission, so a retry is useless
 	KeyUnknown  Outcome = "key-unknown" // a 401 from one node; another node may know the API key
@@ -52,7 +52,7 @@ func (o Outcome) blamesKey() bool { return o == Denied || o == KeyUnknown || o =
 type Failure struct {
 	Outcome    Outcome
 	RetryAfter time.Duration
-	Position   int // the position in the queue, with Queued
+	Position   int // the acquire's position in the queue, if Outcome is Queued
 }
 
 // Attempt is one HTTP request of a call.

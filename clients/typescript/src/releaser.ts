@@ -2,7 +2,7 @@ import * as api from "./api.js";
 import { clearTimeout, setTimeout } from "./clock.js";
 import type { Sender } from "./failover.js";
 
-const MAX_ALONE = 16; // from this many requests in progress, further releases are batched
+const MAX_ALONE = 16; // while this many release requests are in progress, further releases are batched
 const MAX_DELAY_MS = 250; // how long a batch waits for a request in progress to finish
 
 interface Pending extends api.Grant {

@@ -76,7 +76,8 @@ func decodeNumber(key, stored []byte) (n uint64, checksummed bool, err error) {
 	return 0, false, errVoteChecksum
 }
 
-// encodeCandidate returns the address, a zero byte and their checksum.
+// encodeCandidate encodes this node's vote for storage: the address of the candidate that it voted for, a zero byte,
+// and a checksum of both.
 func encodeCandidate(addr []byte) []byte {
 	value := append(bytes.Clone(addr), 0)
 	return binary.BigEndian.AppendUint32(value, valueChecksum(lastVoteCandKey, value))
@@ -92,7 +93,7 @@ func decodeCandidate(stored []byte) ([]byte, error) {
 		return nil, errVoteChecksum
 	}
 	if end == 0 {
-		return nil, nil // Raft treats any non-nil value as a vote
+		return nil, nil // an empty address means no vote, but Raft would treat an empty non-nil slice as a vote
 	}
 	return stored[:end], nil
 }

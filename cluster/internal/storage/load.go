@@ -72,7 +72,7 @@ func (s *Store) reconcile() error {
 	}
 	path := "the log in " + s.dir
 
-	start := uint64(1) // the first entry that the state needs
+	start := uint64(1) // the first entry that the log must have, because no snapshot covers it
 	if snapshot != nil {
 		start = snapshot.Index + 1
 	}
@@ -142,7 +142,7 @@ func (s *Store) LastMembership() (uint64, error) {
 	return meta.ConfigurationIndex, nil
 }
 
-// Replayed describes the end of a replayed log.
+// Replayed is the result of [Store.Replay]: the last entry that was applied, and the cluster's members at that point.
 type Replayed struct {
 	Index, Term uint64
 	Members     member.List

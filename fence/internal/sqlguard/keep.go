@@ -25,7 +25,8 @@ type Stored struct {
 
 type options = fence.TableOptions
 
-// option is a setting that a later installation can keep.
+// option is a setting of a guard whose stored value a later installation can keep, instead of resetting it to the
+// default.
 type option struct {
 	keep  fence.Keep
 	name  string

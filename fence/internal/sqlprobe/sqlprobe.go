@@ -1,4 +1,5 @@
-// Package sqlprobe holds what the conformance check's targets for PostgreSQL, MySQL and SQLite share.
+// Package sqlprobe has the code that the conformance check (highwater fence verify) shares between PostgreSQL, MySQL
+// and SQLite: test reads and writes in a scratch table.
 package sqlprobe
 
 import (
@@ -60,8 +61,8 @@ type Driver struct {
 	// Begin starts a transaction on a connection of its own and presents the tokens. The Tx can be non-nil even after
 	// an error.
 	//
-	// purpose is empty if the transaction runs the user's SQL. For the conformance check's own SQL, it is the name of
-	// the write path, or a word for the operation.
+	// purpose is empty for a seal, and for the user's SQL. For the conformance check's own SQL, it is the name of the
+	// Path that writes, or else "insert", "delete" or "exempt".
 	Begin func(ctx context.Context, purpose string, tokens []fence.Token) (Tx, error)
 	// Query returns the first value of a query that the conformance check itself, and not the user, has written.
 	Query func(ctx context.Context, s conform.Statement) (string, error)
@@ -69,7 +70,8 @@ type Driver struct {
 	Translate func(error) error
 	// Denied reports whether an error that Translate leaves unchanged comes from the guard or from a missing permission.
 	Denied func(error) bool
-	// Retry, if not nil, reports whether the server has rolled back a transaction that any writer would run again.
+	// Retry, if not nil, reports whether an error means that the server has rolled the transaction back for a temporary
+	// reason, such as a deadlock. The transaction is then run again.
 	Retry func(error) bool
 }
 
@@ -127,7 +129,7 @@ func (c *Core) Exec(ctx context.Context, statements []conform.Statement, tokens 
 // Seal presents a token in a transaction that does nothing else.
 func (c *Core) Seal(ctx context.Context, token fence.Token) error { return c.Exec(ctx, nil, token) }
 
-// Read returns the last value of a resource.
+// Read returns the value in the resource's latest row of the scratch table.
 func (c *Core) Read(ctx context.Context, resource string) (string, error) {
 	if err := c.driver.Create(ctx); err != nil {
 		return "", err

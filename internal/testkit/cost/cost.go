@@ -31,7 +31,8 @@ func Compare(b *testing.B, rows int, unguarded, guarded func() error) {
 	Report(b, without, with, b.N*rows)
 }
 
-// Report reports the total times of equal numbers of unguarded and guarded rows, as [Compare] does.
+// Report reports the metrics of [Compare]: the ratio of the guarded to the unguarded time, and both times per row.
+// without and with are the total times to write the given number of rows, without and with the guard.
 func Report(b *testing.B, without, with time.Duration, rows int) {
 	n := float64(rows)
 	b.ReportMetric(float64(with)/float64(without), "x")

@@ -326,8 +326,8 @@ class AsyncClient(_BaseClient):
 
         def cancel_block() -> None:
             # Cancel the block by making its asyncio.timeout expire, so that this cancellation can be told from one by
-            # the application. Do so only if the block's own lease is lost: an earlier grant of this hold can be lost
-            # before the block starts, and also calls this function.
+            # the application. First check that the block's own lease is lost. This hold may have lost an earlier lease
+            # before the block started, and that loss calls this function too.
             if inside and lease._cause and not block.expired():
                 block.reschedule(0)
 

@@ -26,7 +26,8 @@ func withFormed(files setup.Files) setup.Files {
 	return files
 }
 
-// isMarkedFormed reports whether any node's settings, in the directory or on its machine, keep it from forming a cluster.
+// isMarkedFormed reports whether any node's settings have HIGHWATER_FORMED, which keeps the node from forming a
+// cluster. It looks in the cluster's directory and on the machines.
 func (f *facts) isMarkedFormed() bool {
 	return slices.ContainsFunc(f.machines, func(m *machine) bool { return saysFormed(m.want) || saysFormed(m.have) })
 }
@@ -38,8 +39,8 @@ func (r *Run) hasHadLeader() bool { return r.cluster.HasLeader() || r.dir.record
 // markDirectory sets HIGHWATER_FORMED in each node's settings in the cluster's directory. The setting keeps nodes that
 // have lost their disks from forming a second cluster.
 //
-// The machines that lack the setting get it too; see lacksFormed. It needs no restart, so no plan shows it, and it is
-// copied even while a machine's other new settings wait for a restart.
+// A later step copies the setting to the machines that lack it; see lacksFormed. The setting needs no restart, so no
+// plan lists that copy. The copy is made even while a machine's other new settings wait for a restart.
 func (r *Run) markDirectory() error {
 	changed, err := setup.MarkFormed(r.dir.path)
 	r.dir.changed = r.dir.changed || changed

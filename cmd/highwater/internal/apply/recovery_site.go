@@ -32,7 +32,7 @@ func (r machineSite) CheckLocks(ctx context.Context) error { return r.checkLocks
 
 func (r machineSite) TakeOver(ctx context.Context) error { return r.updateDirectory(ctx) }
 
-// StoreLineage writes the history of recoveries to the directory, and then to each machine.
+// StoreLineage writes the history of recoveries to the cluster's directory, and then to each machine.
 func (r machineSite) StoreLineage(ctx context.Context) error {
 	if err := r.dir.saveLineage(); err != nil {
 		return err
@@ -45,8 +45,8 @@ func (r machineSite) StoreLineage(ctx context.Context) error {
 	})
 }
 
-// Stop stops and disables the nodes, so that no reboot starts a node with its old data. It then installs the package and
-// copies the files.
+// Stop stops and disables the nodes, so that no reboot starts a node with its old data. It then installs the Highwater
+// package on the machines, and copies the nodes' configuration files to them.
 func (r machineSite) Stop(ctx context.Context) error {
 	stopping := slices.Concat(r.facts.named(r.plan.recovery.Cleared), usable(r.facts.leaving))
 	err := r.onAll(stopping, func(m *machine, _ connection) error {
@@ -129,7 +129,8 @@ func (r machineSite) setPause(ctx context.Context, lines []byte) error {
 func (r machineSite) StartNewCluster(ctx context.Context) error {
 	f := &r.facts
 	founds := f.lineage.Recovery.NewCluster == ""
-	// Write HIGHWATER_REPLACES just before the start, because a machine may have been replaced since an interrupted run.
+	// Write the old clusters' IDs to HIGHWATER_REPLACES in each node's settings. Do so just before the start, because a
+	// machine may have been replaced since an interrupted run wrote them.
 	if err := r.markReplaced(ctx); err != nil {
 		return err
 	}

@@ -9,7 +9,8 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 )
 
-// listRevoked collects the API keys that any machine has or had, and that the directory lacks.
+// listRevoked collects the API keys that any machine has or had, and that the auth file in the cluster's directory no
+// longer lists.
 func (p *planner) listRevoked() {
 	current := map[string]string{}
 	for _, m := range p.machines {
@@ -40,9 +41,10 @@ func (p *planner) planRevocation() {
 	p.listRevoked()
 }
 
-// withOnlyRevocations returns the files in want, with an auth file that is safe to copy without testing it on the
-// machine. That file keeps the machine's own lines, from have, for the keys that want still lists. It adds only newly
-// generated operator and join keys, whose lines every release can read.
+// withOnlyRevocations returns the files that a machine should get (want), but with an auth file that any release can
+// read, so that it need not be checked on the machine. That auth file has two kinds of lines:
+//   - the machine's current lines (from have), for the API keys that want still lists;
+//   - the lines of newly generated API keys for the operator and for joining.
 func withOnlyRevocations(have, want setup.Files) setup.Files {
 	var content []byte
 	keep := func(from, others setup.Files, wanted func(name string, shared bool) bool) {
@@ -59,8 +61,8 @@ func withOnlyRevocations(have, want setup.Files) setup.Files {
 	keep(want, have, func(name string, shared bool) bool {
 		return !shared && (name == setup.OperatorKey || name == setup.JoinKey)
 	})
-	// If no line of the auth file is left, use the directory's complete auth file instead. A node would refuse an empty
-	// file, and keep accepting its revoked keys.
+	// If no line of the auth file is left, use the complete auth file from want instead. A node would refuse an empty
+	// file, and keep accepting the revoked API keys.
 	if content == nil {
 		return want
 	}
@@ -91,14 +93,15 @@ func (r *Run) adjustKeys(context.Context) error {
 	return nil
 }
 
-// leavesWithJoinKey reports whether a machine of Request.Remove may have a join key that still works. It is false once
-// the removal is complete, so that repeating the command changes nothing.
+// leavesWithJoinKey reports whether m, a machine that --remove names, may have a valid copy of the API key with which
+// nodes join. It is false once the removal is complete, so that repeating the command changes nothing.
 func (r *Run) leavesWithJoinKey(m *machine) bool {
 	key := m.haveSettings["HIGHWATER_API_KEY"]
 	return r.dir.lists(m.id) || r.cluster.IsMember(m.id) || r.dir.update.IsJoinKey(key)
 }
 
-// rotateJoinKey plans the directory's update again, with a new join key.
+// rotateJoinKey plans the changes to the cluster's directory again, this time with a new API key for nodes to join
+// with.
 func (r *Run) rotateJoinKey() error {
 	if err := r.dir.plan(r.facts.Request, true); err != nil {
 		return err

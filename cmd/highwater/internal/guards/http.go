@@ -22,7 +22,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// httpKind returns the kind for a running highwater fence proxy, which is reached through transport.
+// httpKind describes the kind of guarded store that is an HTTP service behind highwater fence proxy. Requests to the
+// proxy use transport.
 func httpKind(transport http.RoundTripper) kind {
 	return kind{
 		name: "an HTTP service", zero: httpGuard{},
@@ -128,7 +129,7 @@ func (g httpGuard) status(ctx context.Context) (Report, error) {
 // user's --paths says which requests to send.
 type httpProbe struct {
 	remote            fencehttp.Remote
-	http.RoundTripper // sends the requests to the write paths
+	http.RoundTripper // sends the test writes that --paths describes to the proxy
 }
 
 func (p httpProbe) About(ctx context.Context) (conform.About, error) {

@@ -39,7 +39,7 @@ var algorithms = []jose.SignatureAlgorithm{
 type Config struct {
 	// Dir is the existing directory in which the issuers' keys are saved.
 	Dir string
-	// Fetcher obtains the keys.
+	// Fetcher downloads the issuers' signing keys.
 	Fetcher *Fetcher
 	// Now is the wall clock against which tokens are checked.
 	Now    func() time.Time

@@ -22,9 +22,9 @@ type Risk struct {
 	Sequences []string `json:"sequences_at_risk,omitempty"`
 }
 
-// FindRisk reports whether resuming could repeat tokens or values, because the recovery has not been finished. It asks
-// each endpoint in turn. It reports no risk if the cluster already grants leases, because resuming the remaining nodes
-// then changes nothing.
+// FindRisk reports whether a recovery is unfinished, so that resuming the paused nodes could repeat tokens or sequence
+// values. It asks each endpoint in turn. It reports no risk if the cluster already grants leases, because resuming the
+// remaining nodes then changes nothing.
 func (r Cluster) FindRisk(ctx context.Context, views []survey.View) Risk {
 	if !slices.ContainsFunc(views, func(v survey.View) bool { return len(pausedMembers(v)) > 0 }) {
 		return Risk{}

@@ -153,7 +153,8 @@ func (t joinTarget) clusterID(ctx context.Context) (string, error) {
 func (t joinTarget) join(ctx context.Context, j cluster.Joiner) (string, error) {
 	config, err := t.tls()
 	if err != nil {
-		// Drop the error's code, so that the join is retried. The TLS files may be in the middle of being replaced.
+		// Return only the error's text, because a code such as bad-request would stop the caller's retries. The TLS
+		// files may be in the middle of being replaced, so a retry can succeed.
 		return "", errors.New(err.Error())
 	}
 	views, _ := t.survey(ctx, config) // ignore the error, which the request to join reports too
@@ -166,7 +167,8 @@ func (t joinTarget) join(ctx context.Context, j cluster.Joiner) (string, error) 
 	}
 	add := func(c *client.Client, err error) (string, error) {
 		if err != nil {
-			// Drop the error's code, so that the join is retried. The API key may be in the middle of being replaced.
+			// The client could not be created. Return only the error's text, because a code such as bad-request would
+			// stop the caller's retries. The API key may be in the middle of being replaced, so a retry can succeed.
 			return "", errors.New(err.Error())
 		}
 		defer c.Close()

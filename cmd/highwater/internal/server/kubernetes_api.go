@@ -24,7 +24,8 @@ type kubernetesAPI struct {
 	client                *http.Client
 }
 
-// newKubernetesAPI reads the directory of a service account. Use the result briefly, because the kubelet rotates the token.
+// newKubernetesAPI returns a client of the API server at url. credentials is the directory with the service account's
+// files. Do not keep the client for long: it reads the account's token only once, and the kubelet rotates that token.
 func newKubernetesAPI(url, credentials string) (*kubernetesAPI, error) {
 	namespace, errNamespace := textfile.Read(filepath.Join(credentials, "namespace"))
 	token, errToken := textfile.Read(filepath.Join(credentials, "token"))
@@ -38,7 +39,8 @@ func newKubernetesAPI(url, credentials string) (*kubernetesAPI, error) {
 	}, nil
 }
 
-// kubernetesObject has the fields that formedRecord needs, or the message of an error.
+// kubernetesObject is a response of the API server. It has only an error's message, and the fields that are needed to
+// write the ConfigMap with HIGHWATER_FORMED.
 type kubernetesObject struct {
 	Message  string `json:"message"`
 	Metadata struct {

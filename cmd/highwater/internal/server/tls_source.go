@@ -35,12 +35,12 @@ type tlsSource struct {
 
 	// Only the goroutine that calls reload and remind uses the following fields.
 	stamps   [3]os.FileInfo // each file's metadata at the last reload; nil for a missing file
-	retryAt  time.Time      // when to try again a new certificate that reload has not put to use
+	retryAt  time.Time      // when to reconsider a new certificate that was not valid yet, or that peers would reject
 	failure  string         // why the files could not be loaded at the last reload
 	remindAt time.Time
 }
 
-// loadedTLS is one version of a port's files.
+// loadedTLS is the TLS configuration that was loaded from one version of a port's certificate, key and CA files.
 type loadedTLS struct {
 	*tls.Config
 	leaf     *x509.Certificate
@@ -238,7 +238,7 @@ func (s *tlsSource) remind(now time.Time) {
 // current returns the configuration for a new connection.
 func (s *tlsSource) current() *tls.Config { return s.loaded.Load().Config }
 
-// server returns a listener's configuration, which calls current for each connection.
+// server returns a listener's configuration, which gives each new connection the most recently loaded certificates.
 func (s *tlsSource) server() *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS12,
@@ -246,8 +246,8 @@ func (s *tlsSource) server() *tls.Config {
 	}
 }
 
-// ProxyTLS returns the configuration for the listener of highwater fence proxy. It follows the files as a node does,
-// until stop is called. expiry returns when the current certificate expires.
+// ProxyTLS returns the configuration for the listener of highwater fence proxy. It reloads the files whenever they
+// change, until stop is called. expiry returns when the current certificate expires.
 func ProxyTLS(
 	files setting.TLSFiles, logger hclog.Logger,
 ) (config *tls.Config, expiry func() time.Time, stop func(), err error) {
@@ -265,7 +265,8 @@ func ProxyTLS(
 // tlsSources holds a tlsSource for each of a node's ports that uses TLS.
 type tlsSources []*tlsSource
 
-// firstExpiry implements [cluster.Config.Expiry].
+// firstExpiry returns which of the node's certificates expires first, such as "API certificate" or "cluster CA", and
+// when. It implements [cluster.Config.Expiry].
 func (sources tlsSources) firstExpiry() (certificate string, at time.Time) {
 	for _, s := range sources {
 		l := s.loaded.Load()

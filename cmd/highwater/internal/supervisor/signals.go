@@ -8,7 +8,7 @@ import (
 	"syscall"
 )
 
-// forwarded are the signals that the job receives when the caller does.
+// forwarded are the signals that this process forwards to the job that it supervises.
 var forwarded = []syscall.Signal{
 	syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM,
 	syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH,
@@ -36,8 +36,8 @@ var ignored = func() (set signalSet) {
 		set |= setOf(syscall.SIGHUP)
 	}
 	if signal.Ignored(syscall.SIGINT) {
-		// Assume that SIGQUIT was ignored too: shells ignore both signals for background commands, and the Go runtime
-		// hides SIGQUIT's original disposition.
+		// SIGINT was ignored, so assume that SIGQUIT was too: shells ignore both for background commands. SIGQUIT
+		// cannot be checked directly, because the Go runtime hides its original disposition.
 		set |= setOf(syscall.SIGINT) | setOf(syscall.SIGQUIT)
 	}
 	return set

@@ -26,7 +26,7 @@ type Store struct {
 	health
 
 	least   atomic.Int64
-	leastMu sync.Mutex // held while least changes, so that it matches the file
+	leastMu sync.Mutex // held while the minimum mark changes, so that the field least matches the file
 
 	writes chan write
 	close  func()

@@ -51,7 +51,8 @@ class Name:
     def refresh(self) -> asyncio.Future[Exception | None]:
         """Start a lookup, unless one is running or recent, and return the latest lookup.
 
-        The lookup runs on a new thread, because an executor stops with the main thread, and uses greenlets if patched.
+        The lookup runs on a new thread instead of an executor. An executor stops with the main thread, and would use
+        greenlets in a monkey-patched process.
         """
         if self._lookup is None or self._lookup.done() and native.now() >= self._started + MIN_INTERVAL:
             self._lookup, self._started = self._loop.create_future(), native.now()

@@ -19,8 +19,9 @@ public interface Sealer {
   void seal(Lease lease, Duration limit);
 
   /**
-   * Returns how long a try may wait for a connection, in addition to its limit. A sealer that
-   * borrows from a pool returns at least the pool's timeout. The default is zero.
+   * Returns how long each call of {@link #seal} may wait for a connection, in addition to the time
+   * limit that the call is given. A sealer that borrows from a connection pool returns at least the
+   * pool's timeout. The default is zero.
    */
   default Duration connectionWait() {
     return Duration.ZERO;

@@ -48,14 +48,14 @@ import javax.sql.DataSource;
 public final class Fenced {
   private Fenced() {}
 
-  /** The statements of a transaction. */
+  /** Your code that runs inside a fenced transaction, and returns nothing. */
   @FunctionalInterface
   public interface Work {
     /** Runs the statements. The connection is valid only during this call. */
     void run(Connection connection) throws SQLException;
   }
 
-  /** The statements of a transaction that has a result. */
+  /** Your code that runs inside a fenced transaction, and returns a result. */
   @FunctionalInterface
   public interface Query<T> {
     /** Runs the statements. The connection is valid only during this call. */

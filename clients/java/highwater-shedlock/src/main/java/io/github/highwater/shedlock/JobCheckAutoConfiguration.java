@@ -5,7 +5,10 @@ import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Lazy;
 
-/** Checks the jobs at startup, even if another lock provider has replaced Highwater's. */
+/**
+ * Warns at startup of jobs that would run without a lease, or whose lock settings the cluster would
+ * refuse. This applies even if another lock provider has replaced Highwater's.
+ */
 @AutoConfiguration
 final class JobCheckAutoConfiguration {
   @Bean

@@ -15,7 +15,10 @@ import org.springframework.transaction.support.AbstractPlatformTransactionManage
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
-/** The database of a fenced transaction manager, and the uses of it that cannot be made safe. */
+/**
+ * The database of a transaction manager whose transactions are fenced. It also detects the setups
+ * and uses that fencing cannot make safe, such as reads from a replica.
+ */
 class GuardedDatabase {
   private final AbstractPlatformTransactionManager manager;
   private final DataSource dataSource;
@@ -39,7 +42,8 @@ class GuardedDatabase {
   }
 
   /**
-   * Returns the holder of this thread's connection, or null. Each transaction has its own holder.
+   * Returns the {@link ConnectionHolder} in which Spring keeps this thread's connection, or null.
+   * Each transaction has its own instance.
    */
   final Object boundResource() {
     return TransactionSynchronizationManager.getResource(dataSource);
@@ -48,8 +52,8 @@ class GuardedDatabase {
   /** Returns the connection of this thread's transaction. */
   final Connection connection() {
     if (boundResource() instanceof ConnectionHolder holder) {
-      // Bypass the holder, which would cache the connection although Hibernate may release it at
-      // the commit.
+      // Do not call holder.getConnection(). It would cache the connection, which Hibernate may
+      // release at the commit.
       return holder.getConnectionHandle().getConnection();
     }
     throw new IllegalStateException(
@@ -64,7 +68,10 @@ class GuardedDatabase {
         : Optional.empty();
   }
 
-  /** Reports whether another manager can commit on the connection of this manager's transaction. */
+  /**
+   * Reports whether another transaction manager can commit on the connection that a transaction of
+   * this database's manager is using.
+   */
   boolean sharesConnections() {
     return false;
   }
@@ -99,7 +106,8 @@ class GuardedDatabase {
   }
 
   /**
-   * Checks on the server that work under a lease can run. Throws as {@link Guards#check} does.
+   * Connects to the database, and checks that it can be sealed and that read-only transactions
+   * under a lease will not go to a replica. Throws as {@link Guards#check} does.
    *
    * @throws UncheckedSqlException if there is no guard
    */
@@ -113,8 +121,9 @@ class GuardedDatabase {
   }
 
   /**
-   * Passes the errors of commits and rollbacks to an observer when the manager translates them.
-   * Spring shows a listener only the errors that remain a {@code TransactionException}.
+   * Passes the SQL errors of commits and rollbacks to the observer, just before the transaction
+   * manager translates them. Spring's transaction listeners are not enough: they see only the
+   * errors that are still a {@code TransactionException} after that translation.
    */
   void onCompletionError(Consumer<RuntimeException> observer) {
     if (manager instanceof JdbcTransactionManager jdbc) {
@@ -131,7 +140,10 @@ class GuardedDatabase {
     action.run();
   }
 
-  /** Starts refusing outdated entities. Plain JDBC has none. */
+  /**
+   * Starts refusing to save, under a lease, a JPA entity that was loaded without the lease and has
+   * since changed in the database. This does nothing for plain JDBC, which has no entities.
+   */
   void checkEntities() {}
 
   /** Refuses a lease on a thread whose persistence context has data from before the seal. */
