@@ -11,7 +11,8 @@ import (
 const (
 	// clockPoll limits how long a system suspend can go unnoticed, because timers do not count suspended time.
 	clockPoll = 250 * time.Millisecond
-	// minSuspend is the least difference between the two clocks that counts as a suspend.
+	// minSuspend is the shortest system suspend that is detected. A suspend shows as a difference in elapsed time
+	// between the monotonic clock and a clock that keeps running during a suspend.
 	minSuspend = 10 * time.Millisecond
 )
 

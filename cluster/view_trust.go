@@ -2,9 +2,9 @@ package cluster
 
 import "github.com/highwater/highwater/cluster/internal/peer"
 
-// trustGainedIn returns the term of the last serving leader with which this process has caught up. From then on, the
-// node is sure to have everything that it ever stored, even if it started on an earlier copy of its disk. The result is
-// 0 if it has not caught up yet, or if a later leader has replaced part of its log.
+// trustGainedIn returns the term of the last serving leader with which this process has caught up. A node may have
+// started on an old copy of its disk, and so may lack data that it once stored. Catching up with a serving leader rules
+// that out. The result is 0 if the process has not caught up yet, or if a later leader has replaced part of its log.
 func (n *viewLayer) trustGainedIn() uint64 {
 	n.freshness.mu.Lock()
 	defer n.freshness.mu.Unlock()

@@ -70,7 +70,7 @@ func Tokens(ctx context.Context) []Token {
 	return tokens
 }
 
-// stop cancels, with cause, each context above ctx that [WithToken] has made for the given token.
+// stop cancels, with cause, each context among ctx and its ancestors that [WithToken] has made for the given token.
 func stop(ctx context.Context, resource string, number int64, cause error) {
 	for c := claimsOf(ctx); c != nil; c = c.outer {
 		if slices.ContainsFunc(c.tokens, func(t Token) bool { return t.Resource == resource && t.Number == number }) {

@@ -11,11 +11,11 @@ type Info struct {
 	Floor      lease.Token
 	LastToken  lease.Token
 	GrantsFrom int64 // the authority time, in ms, from which tokens and sequence values are issued
-	// Deadline is the authority time, in ms, at which the next record expires or grants start. Live reports whether
-	// there is such a time.
+	// Deadline is the next authority time, in ms, at which grants start or something expires, such as a lease, a
+	// session, a wait or a lock delay.
 	Deadline  int64
-	Live      bool
-	Leases    int // resources that are held
+	Live      bool // whether there is a Deadline
+	Leases    int  // resources that are held
 	Waiters   int
 	Sessions  int
 	Keys      int // stored idempotency keys
@@ -24,7 +24,8 @@ type Info struct {
 	// Size is the estimated memory of the state without history and events, in bytes. Capacity is its limit, which
 	// follows from Budget (see SetBudget). Capacity and Budget are zero if there is no budget.
 	Size, Capacity, Budget int64
-	// Position is the position after the last event. Its generation is zero until there is a floor.
+	// Position is the position in the event stream after the last event. Position.Generation is zero until the cluster
+	// has a floor.
 	Position lease.EventID
 	// Digest is a rolling hash of every applied entry (index, term and data) and, from feature level 3, of its effects.
 	// Nodes at the same index have the same digest unless one has diverged.
@@ -96,8 +97,8 @@ func (s *State) Info() Info {
 	return i
 }
 
-// IsFull reports whether the memory budget makes the state refuse new records to at least one caller. An API key that
-// uses most of the budget is refused before the others.
+// IsFull reports whether the memory budget makes the state refuse new leases, sessions and other data to at least one
+// caller. An API key that uses most of the budget is refused before the others.
 func (m *Machine) IsFull() bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

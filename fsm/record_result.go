@@ -10,14 +10,16 @@ import (
 // Result is the outcome of one command. If Err is nil, the fields for the command's kind are set.
 type Result struct {
 	Err   *lease.Error
-	Lease lease.Lease // Acquire, Renew
-	// Queued means that the Acquire waits at Position, counted from 1 in its longest queue, until it is Settled.
+	Lease lease.Lease // the result of Acquire and Renew
+	// Queued means that the Acquire is waiting, and that its outcome will follow in a [Settled]. Position is its place
+	// in the queue, counted from 1. If it waits for several resources, Position is the highest of its places.
 	Queued   bool
 	Position int
-	Range    lease.Range   // Next
-	Session  lease.Session // CreateSession, RenewSession
+	Range    lease.Range   // the result of Next: the values issued from a sequence
+	Session  lease.Session // the result of CreateSession and RenewSession
 	Token    lease.Token   // Revoke: the revoked token
-	// Sequence is the result of StartSequence. Created is false if the sequence was frozen.
+	// Sequence is the result of StartSequence. Created is true if that command created the sequence, and false if it
+	// restarted an existing, frozen sequence.
 	Sequence lease.Sequence
 	Created  bool
 	Batch    []Result // Batch: one for each command
@@ -37,17 +39,19 @@ type Settled struct {
 // The kinds of results. Nodes forward results to each other, and store them under idempotency keys. Numbers are never
 // reused.
 const (
-	resultDone         = 1 // a success without a value
-	resultError        = 2
-	resultLease        = 3
-	resultRange        = 4 // name, first, last, replayed
-	resultQueued       = 5 // position
-	resultSession      = 6
-	resultToken        = 7
-	resultSequence     = 8  // sequence, created
-	resultBatch        = 9  // results, each with its length
-	resultReplayed     = 10 // precedes another kind
-	resultCompactBatch = 11 // never forwarded; see record_key_result.go
+	resultDone     = 1 // a success without a value
+	resultError    = 2
+	resultLease    = 3
+	resultRange    = 4 // values issued from a sequence: name, first, last, replayed
+	resultQueued   = 5 // an acquire that is waiting: its position in the queue
+	resultSession  = 6
+	resultToken    = 7
+	resultSequence = 8  // a started sequence: its description, and whether it was created
+	resultBatch    = 9  // the results of a batch: their number, and then each with its length
+	resultReplayed = 10 // a prefix to another kind, which marks the result as that of an earlier request
+	// resultCompactBatch is a smaller form of resultBatch; see record_key_result.go. It is only stored under
+	// idempotency keys, and never forwarded between nodes.
+	resultCompactBatch = 11
 )
 
 // minResult is the minimum size of a result with its length, in bytes.
@@ -124,7 +128,7 @@ func DecodeResult(b []byte) (Result, error) {
 			if r.err != nil {
 				break
 			}
-			// Check the kind first, to bound the recursion.
+			// Reject a batch inside a batch before decoding it, so that malformed input cannot cause deep recursion.
 			if bytes.HasPrefix(bytes.TrimPrefix(body, []byte{resultReplayed}), []byte{resultBatch}) {
 				r.fail("a batch in a batch")
 				break

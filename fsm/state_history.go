@@ -25,7 +25,8 @@ func (s *State) trimHistory() {
 	}
 }
 
-// emit adds an event to the current entry, and drops the oldest ones that no longer fit.
+// emit records an event of the log entry that is being applied. It drops the oldest stored events if their number or
+// size exceeds its limit.
 func (s *State) emit(e event) {
 	if s.entry.v1 {
 		return

@@ -8,9 +8,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// continueAbove sets the floor, and moves the token counter to it. Tokens may not exceed a ceiling, which rises by
-// lease.TokensPerSecond each second. If the new floor is less than a second's worth of tokens below the ceiling, grants
-// pause for delay ms. The ceiling then rises again from the floor or above.
+// continueAbove sets the floor, and moves the token counter to it. The rate of tokens is limited by a ceiling: a
+// highest allowed token, which rises by lease.TokensPerSecond each second. If the new floor is above the ceiling, or
+// less than a second's rise below it, the ceiling restarts from the floor or above. Grants then pause for delay ms.
 func (s *State) continueAbove(floor lease.Token, delay int64) {
 	if s.now < s.grantsFrom || floor > s.ceiling()-1<<lease.FloorShift {
 		from := max(s.grantsFrom, s.now+delay)
@@ -30,7 +30,7 @@ func (s *State) second() int64 {
 }
 
 // checkGranting returns an error while there is no floor yet, or grants are paused after a change of the floor. The
-// error is rare, because the leader delays such requests until grants start.
+// error is rare, because the leader holds back requests for tokens and sequence values until grants start.
 func (s *State) checkGranting() *lease.Error {
 	if !s.floorSet {
 		return limit.NoFloor.Reached(time.Second)

@@ -29,7 +29,8 @@ func unpackEventID(r packed.Record) (id lease.EventID) {
 	return id
 }
 
-// compareEventIDs orders events by their position in the log, ignoring the generation.
+// compareEventIDs orders events by their position in the log. It ignores EventID.Generation, which changes when a
+// cluster is formed or restored.
 func compareEventIDs(a, b lease.EventID) int {
 	return cmp.Or(cmp.Compare(a.Index, b.Index), cmp.Compare(a.N, b.N))
 }
@@ -44,7 +45,9 @@ type eventLog struct {
 	// pending has the current entry's events. They are packed only when the entry ends, because a later grant in the
 	// same entry adds its token to the event that ended the previous lease.
 	pending []event
-	endings map[string]uint32 // by resource: the EventID.N of the pending event that ended its lease
+	// endings has, for each resource whose lease has ended in the current log entry, the number (EventID.N) of the
+	// pending event that reports that end.
+	endings map[string]uint32
 }
 
 // maxReusedEvents is the most events for which the buffers of one log entry are kept for the next entry.
@@ -75,7 +78,8 @@ func (l *eventLog) dropOldest() lease.EventID {
 
 // markEnding notes that the event just added ended a lease.
 func (l *eventLog) markEnding(resource string) {
-	if len(l.pending) == 0 { // the event was not stored
+	if len(l.pending) == 0 {
+		// The event for the lease's end was not stored, as with a log entry of version 1, so there is nothing to note.
 		return
 	}
 	if l.endings == nil {

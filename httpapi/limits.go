@@ -13,7 +13,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// The limits that this package reports, besides those of the packages overload and limit.
+// The names under which this package reports its own limits in logs and metrics. internal/overload and internal/limit
+// name further limits.
 const (
 	limitEventStreams overload.Limit = "event_streams"
 	limitBodySize     overload.Limit = "body_size"
@@ -106,7 +107,8 @@ func (q *request) refuseUpload(err error) {
 	duplex := control.EnableFullDuplex()
 	q.api.fail(q.w, q.Request, err)
 	if duplex == nil && control.Flush() == nil {
-		_, _ = io.CopyN(io.Discard, q.Body, MaxBody+1) // the connection closes either way
+		// Discard the rest of the body. An error does not matter, because the connection is closed afterwards.
+		_, _ = io.CopyN(io.Discard, q.Body, MaxBody+1)
 	}
 }
 

@@ -13,9 +13,9 @@ const (
 	MaxHolder = 256
 )
 
-// CheckName validates a resource or sequence name: 1 to MaxName bytes of UTF-8 without control characters, in
-// segments separated by "/". No segment may be empty, "." or "..". Names are compared byte for byte, without
-// normalization. Errors name field.
+// CheckName validates a resource or sequence name: 1 to MaxName bytes of UTF-8 without control characters, in segments
+// separated by "/". No segment may be empty, "." or "..". Names are compared byte for byte, without normalization.
+// field is what an error message calls the value.
 func CheckName(field, name string) error {
 	if len(name) < 1 || len(name) > MaxName {
 		return BadRequest(field, "must be 1 to %d bytes long, not %d", MaxName, len(name))

@@ -16,7 +16,8 @@ func (t Token) Valid() bool { return t >= 1 && t <= MaxToken }
 
 func (t Token) String() string { return strconv.FormatInt(int64(t), 10) }
 
-// ParseToken parses decimal digits without sign, leading zeros, exponent or white space. Errors name field.
+// ParseToken parses decimal digits without sign, leading zeros, exponent or white space. field is what an error message
+// calls the value.
 func ParseToken(field, s string) (Token, error) {
 	n, err := strconv.ParseUint(s, 10, 64) // accepts only digits
 	if err != nil || s[0] == '0' || n > uint64(MaxToken) {
@@ -45,6 +46,6 @@ const (
 	TokensPerSecond = 1 << FloorShift
 )
 
-// AutoFloor returns the floor of a cluster bootstrapped at the given time. A new cluster waits one second
-// before its first grant, so two generations created in the same second cannot overlap.
+// AutoFloor returns the floor of a cluster bootstrapped at the given time. A new cluster waits one second before its
+// first grant, so that a cluster which replaces it within the same second cannot repeat its tokens.
 func AutoFloor(unixSeconds int64) Token { return Token((unixSeconds + 1) << FloorShift) }

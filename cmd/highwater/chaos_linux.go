@@ -7,7 +7,8 @@ import (
 	"syscall"
 )
 
-// Without root, chaos mounts the disks that it fills in its own user and mount namespaces. If the system forbids such
+// The chaos command mounts file systems for the nodes, so that it can fill their disks. To mount without root, it runs
+// itself again in new user and mount namespaces, with the function that init sets here. If the system forbids such
 // namespaces, the command continues in this process, without disk faults.
 func init() {
 	const inside = "HIGHWATER_CHAOS_INSIDE"

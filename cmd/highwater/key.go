@@ -94,7 +94,7 @@ func (k *keyNew) Run(out *streams) error {
 	})
 }
 
-// add appends the line to the file of --add-to, and prints the API key if there is one.
+// add appends made.Line, an auth file's line, to the file that --add-to names. It prints the API key if there is one.
 func (k *keyNew) add(out *streams, made newKey) error {
 	if err := setup.AddKey(k.AddTo, made.Line); err != nil {
 		return fmt.Errorf("--add-to: %w", err)

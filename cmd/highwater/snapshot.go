@@ -126,13 +126,13 @@ func (s *snapshotRestore) Run(ctx context.Context, c *client.Client, out *stream
 	if !s.Yes {
 		view.print(out.Err)
 	}
-	// Warn about the jump in tokens before demanding --yes, because a run with --yes would warn only when it is too
-	// late.
+	// A restore can make tokens too large for the columns that store them. Warn about that before failing for lack of
+	// --yes, because a run with --yes restores at once, so its warning would come too late.
 	live, err := c.Floor(ctx)
 	smallest := view.LastToken
 	if err == nil {
-		// Measure the jump from the lower of the two last tokens, because applications may have stored tokens of either
-		// the backup or the live cluster.
+		// Base the warning about larger tokens on the lower of the backup's and the live cluster's last token, because
+		// applications may have stored tokens of either.
 		smallest = min(smallest, live.LastToken)
 	}
 	warnOfGrowth(out, "a restore", tokensAndSequences, smallest, recovery.LargeToken)

@@ -35,9 +35,10 @@ type Work struct {
 	size int64
 }
 
-// StartWork waits for cost bytes with which to decode and execute a body of the given length. holder means that the
-// request only renews or releases leases. StartWork fails only if ctx ends. The caller must call [Work.Finish] before
-// it writes the response, because the write can stall.
+// StartWork reserves cost bytes of the memory budget for decoding and executing a request, and waits until they are
+// free. length is the size of the request's body, and holder means that the request only renews or releases leases.
+// These two arguments select the part of the budget to use. StartWork fails only if ctx ends. The caller must call
+// [Work.Finish] before it writes the response, because the write can stall.
 func (l *Limiter) StartWork(ctx context.Context, length int, holder bool, cost int64) (Work, error) {
 	lane := l.work.small
 	if length > smallRequest {

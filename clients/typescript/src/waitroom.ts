@@ -27,15 +27,18 @@ export class Ticket {
   constructor(readonly line: Line) {}
 
   /**
-   * Whether this acquire should be tried without a wait at intervals. That applies to the oldest acquire for a resource
-   * while acquires for other resources fill the client's limit on waiting acquires. It cannot join the cluster's queue,
-   * but its resource may be free.
+   * Whether this acquire should poll: send, at intervals, a request that does not queue at the cluster. The oldest
+   * acquire for a resource polls while acquires for other resources fill the client's limit on waiting acquires. It
+   * cannot join the cluster's queue then, but its resource may be free.
    */
   get polls(): boolean {
     return !this.line.admitted && first(this.line.waiting) === this;
   }
 
-  /** Resolves when `admitted` or `polls` may have changed, after the delay, or when the signal aborts. */
+  /**
+   * Resolves at the first of three events: this ticket's `admitted` or `polls` may have changed, `delayMs` has passed,
+   * or the signal aborts.
+   */
   change(delayMs: number, signal: Signal): Promise<void> {
     return new Promise((resolve) => {
       const wake = (): void => {

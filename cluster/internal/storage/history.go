@@ -86,7 +86,9 @@ func (s *Store) SnapshotLoaded() (err error) {
 			if err := cmp.Or(os.Remove(mark), durable.SyncDir(filepath.Dir(mark))); !errors.Is(err, os.ErrNotExist) {
 				return err
 			}
-			return nil // the marker is already gone: Raft has shut down, so Install has discarded the snapshot
+			// The file that marks the snapshot as not yet loaded is already gone. That is no error: Raft has shut down,
+			// so Install has discarded the snapshot.
+			return nil
 		})
 	}
 	s.history.changing.Lock()

@@ -41,7 +41,8 @@ var (
 
 // Store is a SQL guard.
 type Store interface {
-	// Inspect returns an error for a guard that must not be pruned.
+	// Inspect returns the guard's settings. It fails if the guard must not be pruned, for example with [ErrTooOld], or
+	// with [ErrLost] if the guard has lost its marks.
 	Inspect(ctx context.Context) (Guard, error)
 	// Page returns up to limit marks whose names follow after, in byte order, without locking them. It sets Mark.Old
 	// for those that were last raised over olderThan ago.

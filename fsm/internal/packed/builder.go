@@ -6,7 +6,7 @@ import "strings"
 // keys in a reused page, and then allocates each leaf once, at its final size. The zero value is empty.
 type Builder struct {
 	built Map
-	tail  page // a page without a prefix, whose keys follow all those in built
+	tail  page // the largest keys so far, which follow all keys in built; stored in full, without a shared prefix
 }
 
 // Add stores a copy of key and value. It reports false for a duplicate key, whose value is then unspecified.
@@ -45,7 +45,8 @@ func (b *Builder) Map() Map {
 	return b.built
 }
 
-// appendLeaf adds a page whose keys follow all others to a map that was never frozen.
+// appendLeaf adds p as the map's last leaf. The keys of p must follow all of the map's keys, and [Map.Freeze] must
+// never have been called on the map.
 func (m *Map) appendLeaf(p page) {
 	leaf := &node{page: p, count: len(p.slots)}
 	if m.root == nil {

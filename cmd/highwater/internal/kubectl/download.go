@@ -46,7 +46,7 @@ func (c Client) ReadFile(ctx context.Context, pod string, limit time.Duration, p
 	return d.stdout.Bytes(), nil
 }
 
-// download has the streams of one [SendFile].
+// download holds the stdin and the collected output of one kubectl exec that runs [SendFile] in a pod.
 type download struct {
 	mu             sync.Mutex
 	stdin          io.Closer

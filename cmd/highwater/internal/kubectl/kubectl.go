@@ -76,7 +76,8 @@ var pinnedFlags = map[string][]string{
 // command returns a kubectl command. The first argument must be the verb.
 func (c Client) command(ctx context.Context, args ...string) *exec.Cmd {
 	command := exec.CommandContext(ctx, "kubectl", slices.Concat([]string{"--namespace", c.Namespace}, args[:1], pinnedFlags[args[0]], args[1:])...)
-	command.WaitDelay = time.Second // a credential plugin can keep the pipes open
+	// Stop waiting for kubectl's output a second after it exits: a credential plugin can keep the pipes open.
+	command.WaitDelay = time.Second
 	return command
 }
 
@@ -98,7 +99,9 @@ func explain(verb string, err error, stderr string) error {
 	said, _, ran := strings.Cut(stderr, "command terminated with exit code")
 	f := failure{text: "kubectl " + verb + ": " + cmp.Or(oneLine(stderr), err.Error())}
 	switch exit, exited := errors.AsType[*exec.ExitError](err); {
-	case ran && exited && exit.ExitCode() < 128: // a command that a signal has killed has an unknown outcome
+	case ran && exited && exit.ExitCode() < 128:
+		// The command has run in the pod and failed. Exit codes from 128 are excluded: they mean that a signal has
+		// killed the command, so its outcome is unknown.
 		return &ExitError{exit.ExitCode(), said}
 	case strings.Contains(stderr, "(Conflict)"):
 		f.kind = ErrConflict

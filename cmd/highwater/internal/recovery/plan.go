@@ -52,7 +52,8 @@ type Plan struct {
 	Floor       lease.Token `json:"floor"`
 	FloorReason string      `json:"floor_reason,omitzero"`
 	LeasesEnded int         `json:"leases_ended"`
-	// BlockedMS is how long the last held resource stays unavailable, unless its lease is released.
+	// BlockedMS is the time until the last of the existing leases ends, unless it is released earlier. A lease's
+	// resource stays unavailable until the lease ends.
 	BlockedMS int64      `json:"blocked_ms"`
 	Sequences []Sequence `json:"sequences"`
 	NeedStart []string   `json:"need_start"`
@@ -60,11 +61,14 @@ type Plan struct {
 	// no explicit start, --sequence does not name them, and the floor is not known to follow the clock.
 	Unchecked  []string `json:"unchecked_sequences"`
 	CannotKnow []string `json:"cannot_know"`
-	// RefusedStarts lists the sequences that applications tried to start during the pause. UnknownSequences lists the
-	// unknown sequences from which they requested values. Both omit the sequences that --sequence names.
-	RefusedStarts    []string `json:"refused_starts"`
+	// RefusedStarts lists the sequences that applications tried to start during the pause, except those that --sequence
+	// names.
+	RefusedStarts []string `json:"refused_starts"`
+	// UnknownSequences lists the sequences that the cluster does not know, and from which applications requested values
+	// during the pause. It omits those that --sequence names.
 	UnknownSequences []string `json:"unknown_sequences"`
-	// Overflowed has the nodes that could not record every refused request to start a sequence.
+	// Overflowed lists the nodes on which applications tried to start too many sequences during the pause for the node
+	// to remember them all. If it is not empty, RefusedStarts may be incomplete.
 	Overflowed []string `json:"overflowed_nodes,omitempty"`
 	// Unprotected lists the sequences that still need a start value, and of which the cluster remembers no issued
 	// value. If an application starts such a sequence itself, the cluster unfreezes it, and values can repeat.
@@ -82,7 +86,7 @@ type Sequence struct {
 // Action says how a sequence continues.
 type Action string
 
-// The actions.
+// What a plan can do with a sequence.
 const (
 	ActionFollow Action = "above-floor" // the sequence has no explicit start
 	ActionFreeze Action = "freeze"

@@ -13,7 +13,8 @@ import (
 // serviceAccountDir is where Kubernetes mounts a pod's credentials for the API server.
 const serviceAccountDir = "/var/run/secrets/kubernetes.io/serviceaccount/"
 
-// issuerFetcher validates the flags that say how to reach the issuers of the auth file.
+// issuerFetcher returns the client with which the node contacts the workload identity issuers that the auth file names.
+// It fails if the flags that configure that client are invalid.
 func (s *Config) issuerFetcher() (*oidc.Fetcher, error) {
 	switch {
 	case s.AuthFile == "" && s.IssuerCA != "":

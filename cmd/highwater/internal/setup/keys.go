@@ -15,11 +15,11 @@ import (
 // keyFile is an auth file, and the lines that are to be appended to it.
 type keyFile struct {
 	path, text, added string
-	accepted          *auth.Keys // nil if the file has no key
-	revoked           []string   // names of the keys deleted from text, which the field accepted still has
+	accepted          *auth.Keys // the API keys that the file had when it was read, or nil if it had none
+	revoked           []string   // names of the API keys deleted from keyFile.text, but still in keyFile.accepted
 }
 
-// keyLine is a line of an auth file, with the fields that identify its owner.
+// keyLine is a line of an auth file, with the fields that say which API key or workload identity the line accepts.
 type keyLine struct {
 	Name     string `json:"name"`
 	Issuer   string `json:"issuer"`

@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// View is one destination's response.
+// View is the result of asking one node for its own view of the cluster.
 type View struct {
 	Destination
 	Cluster     *wire.Cluster // nil if Err is set

@@ -122,7 +122,8 @@ def using(find_socket: Callable[[], int | None]) -> Iterator[None]:
     if attempt and (error := attempt._end.get("error")):
         raise Unavailable(str(error))
     if attempt and (descriptor := find_socket()) is not None:
-        with suppress(OSError):  # fails if the connection is broken, which the driver will report itself
+        # Duplicating the socket fails if the connection is broken. Ignore that: the driver will report it.
+        with suppress(OSError):
             attempt._sockets[key] = _socket.dup(descriptor)
     try:
         yield

@@ -61,8 +61,9 @@ class Caller:
         try:
             _probe.reset(self._token)
         except (ValueError, RuntimeError):
-            # ValueError means that this is another context. RuntimeError means that the creator's context has just
-            # reset the ContextVar token, and so this is another context too.
+            # The caller runs in a different contextvars context than the one that created this object. That normally
+            # raises ValueError. It raises RuntimeError if the creating context has just reset the ContextVar token, and
+            # has not stored a new one yet.
             return False
         self._token = _probe.set(None)
         return True

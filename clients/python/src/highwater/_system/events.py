@@ -38,7 +38,7 @@ class ClientEvent:
     remaining: float | None = None
     """For late-renewal: the seconds until the lease expires."""
     cause: HighwaterError | None = None
-    """For loss, and for a retry after a failure: the error that caused it."""
+    """The error behind a `loss` event, or behind a `retry` event that follows a failed attempt."""
     dropped: int = 0
     """How many events were discarded before this one, because the listener was too slow."""
 
@@ -116,7 +116,8 @@ class Events:
                 event, dropped, self._dropped = self._queue.popleft(), self._dropped, 0
             try:
                 listener(replace(event, dropped=dropped))
-            except BaseException:  # also SystemExit, which would end only this thread instead of the process
+            except BaseException:
+                # Catch SystemExit too: a listener that raises it would end only this thread, not the process.
                 if not self._failed:
                     self._failed = True
                     self.postpone(f"the listener failed (reported once): {traceback.format_exc()}")

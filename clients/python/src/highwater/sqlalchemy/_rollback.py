@@ -60,8 +60,8 @@ class Rollback:
     async def _roll_back_driver(self) -> None:
         """Roll back the driver's connection, before SQLAlchemy's own rollback.
 
-        SQLAlchemy's rollback sends nothing after a failed commit. And once a Session reports a failure, its connection
-        is already in the pool.
+        SQLAlchemy's rollback is not enough, for two reasons. After a failed commit, it sends nothing to the database.
+        And a Session reports a failed rollback only once its connection is back in the pool, too late to discard it.
         """
         if not (self._has_connection() and self._is_own):
             return

@@ -28,7 +28,7 @@ record Design(
     C3P0
   }
 
-  /** A bean that uses leases, and that the transaction manager waits for. */
+  /** A bean that uses leases, and that Spring must create before the transaction manager. */
   enum EarlyUser {
     NONE,
     ENTITY_LISTENER,
@@ -84,7 +84,7 @@ record Design(
     NOTHING_WAITS
   }
 
-  /** Returns a design with the default of everything else. */
+  /** Returns a design with the given kind of additional data source, and otherwise the defaults. */
   static Design simple(OtherSource.Kind other) {
     return new Design(
         Pool.DEFAULT,
@@ -134,8 +134,8 @@ record Design(
 
   boolean supports(Work.Access access) {
     if (access == Work.Access.JPA_EARLY_PERSISTENCE_CONTEXT && !hibernateReleasesConnections) {
-      // A documented limit: the job would write on a connection that Hibernate has kept from before
-      // the lease.
+      // This combination is documented as unsupported: the job would write on a connection that
+      // Hibernate has kept from before the lease.
       return false;
     }
     if (library == Library.C3P0 && wrapper == Wrapper.NONE && access.writesOutsideSpring()) {

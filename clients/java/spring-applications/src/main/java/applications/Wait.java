@@ -5,7 +5,8 @@ import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
 
 final class Wait {
-  private static final Duration PATIENCE = Duration.ofMinutes(2); // only a failure waits this long
+  // The time after which a wait fails its test. A passing test waits far less.
+  private static final Duration PATIENCE = Duration.ofMinutes(2);
 
   private Wait() {}
 

@@ -138,7 +138,10 @@ public final class DefaultClient implements Client {
     close(CLEANUP_MS);
   }
 
-  /** Closes the client, after at most the given time for withdrawals and releases. */
+  /**
+   * Closes the client. It first waits up to graceMs for the requests that release leases, and for
+   * those that undo abandoned acquires.
+   */
   public void close(double graceMs) {
     if (!context.callers().cancelAll()) {
       return;

@@ -33,7 +33,8 @@ final class Routes {
   private final Map<String, Host> hosts = new HashMap<>();
   private final List<Slots> endpoints = new ArrayList<>();
   private final List<Route> current = new ArrayList<>();
-  // The most idle connections of all routes together, counted separately for waits and other calls.
+  // The limit on idle connections, which is shared among all endpoints' addresses. It applies once
+  // to the connections of waiting acquires, and once to those of all other calls.
   private final int idleFiles = FileLimit.share(8);
 
   Routes(Context context, List<Endpoint> endpoints, Tls tls) {

@@ -5,9 +5,9 @@ import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 
 /**
- * Remembers for which resources the guard's triggers were recently found intact. Results are kept
- * by scope: a database, followed by the prefix of a resource's name that decides which tables the
- * resource belongs to.
+ * Remembers for which resources the guard's triggers were recently found intact. A result is stored
+ * under its "scope", which consists of a database and a prefix of resource names. All resources
+ * with that prefix belong to the same tables, so one result covers them all.
  */
 final class Passes {
   private static final long LASTS_NANOS = Duration.ofSeconds(5).toNanos();

@@ -36,7 +36,7 @@ final class SqlErrors {
 
   private SqlErrors() {}
 
-  /** Returns the outermost driver's exception among an error and its causes. */
+  /** Returns the first SQLException in the chain of an error and its causes. */
   static Optional<SQLException> find(Throwable error) {
     return Stream.iterate(error, Objects::nonNull, Throwable::getCause)
         .limit(MAX_CAUSES)

@@ -121,8 +121,8 @@ final class Seal {
 
   private static boolean mayHaveGuard(ConnectionHolder bound) {
     try {
-      // Check the handle first, because the holder can be empty: after Spring has resumed a
-      // suspended scope, it borrows a connection only at the next use.
+      // Check that Spring's ConnectionHolder has a connection before asking for it. After Spring
+      // has resumed a suspended scope, the ConnectionHolder stays empty until its next use.
       return bound.getConnectionHandle() != null && Access.of(bound.getConnection()) != Access.NONE;
     } catch (SQLException | UnavailableException broken) {
       return true;
