@@ -20,10 +20,10 @@ import (
 type existing struct {
 	client *client.Client
 	prefix string
-	// leases and sessions report whether the run creates leases and sessions, and sequences has the names that it may
-	// have created.
+	// leases and sessions report whether the run creates leases and sessions, respectively.
 	leases, sessions bool
-	sequences        []string
+	// sequences has the names of the sequences that the run may have created.
+	sequences []string
 	// unhealthy is the number of members that were not healthy voters before the first fault, or -1 if the cluster's
 	// status is not available. The cluster counts as recovered from a fault once no more than that many are unhealthy.
 	unhealthy int
@@ -66,8 +66,8 @@ func unlessEnded(err error) error {
 	return err
 }
 
-// unhealthyMembers describes the members that have not been heard from as healthy voters since a time. A node that has
-// just been killed is still listed as healthy.
+// unhealthyMembers describes the members that have not been heard from as healthy voters since the given time. The time
+// is needed because the cluster still lists a node as healthy just after it was killed.
 func (e *existing) unhealthyMembers(ctx context.Context, since time.Time) (members []string, err error) {
 	elapsed := time.Since(since).Milliseconds()
 	status, err := e.client.Cluster(ctx)

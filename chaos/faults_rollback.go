@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// replacementTime is how much of the run must be left for a rollback that spares one node. That node may diverge
-	// from the others, and must then be replaced.
+	// replacementTime is how much of the run must be left to roll back the data directories of all nodes but one. The
+	// node that keeps its newer data may diverge from the others, and must then be replaced.
 	replacementTime = 15 * time.Second
 	// quarantineTime is enough for a node to find that its state differs. Nodes compare their digests every second.
 	quarantineTime = 3 * time.Second
@@ -158,7 +158,7 @@ func (in *injector) issueAfterCopying(copies string) (lost issued, err error) {
 	return lost, err
 }
 
-// copyDir copies a directory and syncs the copy, which a power cut may follow.
+// copyDir copies a directory. It syncs the copy, because the next fault may be a simulated power cut.
 func copyDir(to, from string) error {
 	if err := os.CopyFS(to, os.DirFS(from)); err != nil {
 		return err

@@ -31,7 +31,8 @@ type Config struct {
 	LogStore string
 	// Faults selects from [Faults]. The default is all that are available.
 	Faults []string
-	// Namespaces connects the nodes with a [Network] in place of [Links].
+	// Namespaces runs each node in a network namespace of its own ([Network]), instead of passing the traffic between
+	// nodes through proxies ([Links]).
 	Namespaces bool
 
 	// Endpoints are the URLs of an existing cluster.
@@ -46,25 +47,28 @@ type Config struct {
 	Workloads []string
 	// Postgres is the URL of an optional database to guard and write to.
 	Postgres string
-	// APIKey and TLS are the clients' credentials for Endpoints.
+	// APIKey is the API key that the clients send to Endpoints.
 	APIKey string
-	TLS    *tls.Config
+	// TLS configures the clients' TLS connections to Endpoints.
+	TLS *tls.Config
 	// Note, if not nil, receives progress messages.
 	Note func(string)
 }
 
-// After Duration, a built-in fault has repairTime to finish, a command has commandTime, and the clients have
-// responseTime for their last requests. The cluster has twice repairTime to recover from the end of each fault.
 const (
-	repairTime   = 8 * time.Second
-	commandTime  = 5 * time.Minute
+	// repairTime is how long a built-in fault has to finish after Config.Duration has passed. After the end of each
+	// fault, the cluster has twice this time to recover.
+	repairTime = 8 * time.Second
+	// commandTime is how long a user's fault command has to finish after Config.Duration has passed.
+	commandTime = 5 * time.Minute
+	// responseTime is how long the clients have for their last requests at the end of a run.
 	responseTime = 3 * time.Second
 )
 
 const (
 	// namespace begins every name that a run uses.
 	namespace = "chaos/"
-	// sharedNames is the run's Load.Shared.
+	// sharedNames is the number of resources in each workload that all clients compete for (Load.Shared).
 	sharedNames = 3
 )
 
@@ -73,11 +77,12 @@ type run struct {
 	Config
 	history  *History
 	injector *injector // nil with an existing cluster
-	existing *existing // nil with the run's own cluster
-	// guardedPostgres reports that the register's table exists.
+	existing *existing // nil if the run starts its own cluster
+	// guardedPostgres reports that the run has prepared its guarded table in the database Config.Postgres.
 	guardedPostgres bool
-	// faultCtx is cancelled when Duration has passed, and no new fault starts after that. repairCtx is cancelled
-	// repairTime or commandTime later, and ends the repair of the last fault.
+	// faultCtx is cancelled when Duration has passed, and no new fault starts after that. repairCtx limits the repair
+	// of the last fault. It is cancelled repairTime after faultCtx or, with an existing cluster, commandTime after
+	// faultCtx.
 	faultCtx, repairCtx context.Context
 	// unrecovered reports that the cluster did not recover from the latest fault.
 	unrecovered bool
@@ -159,7 +164,7 @@ func (r *run) exercise(ctx context.Context, load *Load) error {
 	var clients sync.WaitGroup
 	clients.Go(func() { load.Run(loadCtx, r.history) })
 	r.injectFaults()
-	r.Duration = min(r.Duration, time.Since(begun)) // in case ctx was cancelled
+	r.Duration = min(r.Duration, time.Since(begun)) // record the shorter duration if ctx ended the run early
 	stopLoad()
 	clients.Wait()
 	stopProbe()
@@ -174,7 +179,8 @@ func (r *run) exercise(ctx context.Context, load *Load) error {
 	return nil
 }
 
-// setDeadlines creates faultCtx and repairCtx.
+// setDeadlines creates faultCtx, which ends the injection of faults after Duration, and repairCtx, which later ends the
+// repair of the last fault. stop cancels both contexts.
 func (r *run) setDeadlines(ctx context.Context) (stop func()) {
 	faultCtx, endFaults := context.WithTimeout(ctx, r.Duration)
 	repairCtx, endRepairs := context.WithCancelCause(context.WithoutCancel(ctx))

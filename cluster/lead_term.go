@@ -27,8 +27,9 @@ func (n *leadLayer) established() bool {
 	return p != nil && p.ready.Load()
 }
 
-// proposerFor returns the proposer, or nil if this node does not lead in term. A follower's request can
-// arrive before this node has noticed its own election.
+// proposerFor returns the proposer that appends requests to the log in term, or nil if this node does not lead in that
+// term. Before it returns nil, it reads Raft's state again, because a follower's request can arrive before this node
+// has noticed its own election.
 func (n *leadLayer) proposerFor(term uint64) *proposer {
 	p := n.proposer.Load()
 	if p == nil || p.term != term {
@@ -58,7 +59,8 @@ func (n *leadLayer) updateProposer(now *leaderView) {
 // verifyInterval is how often an idle leader confirms that it still leads.
 const verifyInterval = 100 * time.Millisecond
 
-// verifyLeadership keeps the age of an idle leader's state low, by confirming the leadership with heartbeats.
+// verifyLeadership confirms with heartbeats that an idle leader still leads. Without commits, the leader has no other
+// proof that its state is current, and the age that it reports for that state would keep growing.
 func (p *proposer) verifyLeadership() {
 	n := p.node
 	for p.pause(verifyInterval) {
@@ -72,8 +74,8 @@ func (p *proposer) verifyLeadership() {
 	}
 }
 
-// maxStallDoublings is how often the wait before a stalled leader steps down may double. The longest wait is 40 s, in
-// which the largest entry crosses the slowest link.
+// maxStallDoublings limits how many times a leader doubles its wait before it steps down for lack of progress. The
+// longest wait is 40 s, which is enough to send the largest log entry over the slowest supported link (128 KiB/s).
 const maxStallDoublings = 3
 
 // watchStall makes the leader step down if an operation takes longer than stallTimeout. It returns the function to call

@@ -56,8 +56,8 @@ func checkAddrField(field, addr string, members member.List) error {
 	return bad
 }
 
-// RemoveNode removes a member. It is refused unless a quorum of the remaining voters is healthy or, if the
-// member is down, responds.
+// RemoveNode removes a member. Removing a voter is refused unless a quorum of the remaining voters is healthy. If the
+// voter to remove is down, it is enough that a quorum of the remaining voters responds.
 func (n *Node) RemoveNode(ctx context.Context, id string) error {
 	if !member.ValidNodeID(id) {
 		return badNodeID("id", id)

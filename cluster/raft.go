@@ -86,7 +86,8 @@ func (n *Node) restored() {
 	if hook := n.cfg.hooks.applied; hook != nil {
 		hook(n.machine.Info())
 	}
-	_ = n.store.SnapshotLoaded() // a failed write stops the node, which then sends no responses
+	// Ignore the error, because a failed write to the store stops the node, which then sends no responses.
+	_ = n.store.SnapshotLoaded()
 	n.divergence.digests.reset(n.digest())
 	n.freshness.settle()
 	if meta, err := n.store.Snapshots.Newest(); err == nil && meta != nil {

@@ -32,7 +32,8 @@ func (n *baseLayer) pauseRefusal() *lease.Error {
 	return e
 }
 
-// mayGrant reports whether this node is current and not paused, in a cluster that is not paused either.
+// mayGrant reports whether neither this node nor the cluster is paused, and this node's state has been confirmed as
+// current at least once since it started.
 func (n *viewLayer) mayGrant() bool {
 	return !n.paused() && n.age() != unknownAge && n.pauseRefusal() == nil
 }

@@ -128,7 +128,7 @@ func (i inspector) Prefixes(prefix string, limit int) (out inspect.Prefixes) {
 			if nested {
 				group := prefix + segment + "/"
 				out.Prefixes = append(out.Prefixes, inspect.Prefix{Prefix: group, Leases: s.countLeases(group)})
-				from, more = group+maxByte, true // skip the group's leases
+				from, more = group+maxByte, true // continue after the last lease under this longer prefix
 			}
 			return !nested
 		})

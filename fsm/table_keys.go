@@ -12,7 +12,7 @@ import (
 // keyTable stores the idempotency keys. Reading one returns a copy.
 type keyTable struct {
 	byName   packed.Map // the records, by keyName
-	byExpiry packed.Map // keys only: the expiry time, then the keyName
+	byExpiry packed.Map // an index without values, whose map keys are the expiry time followed by the keyName
 	scratch  []byte
 }
 
@@ -37,7 +37,7 @@ func (t *keyTable) get(owner, text string) (keyRecord, bool) {
 	return unpackKey(owner, text, record), true
 }
 
-// set adds a key, or replaces one that has no expiry time yet.
+// set adds an idempotency key, or replaces one that has no expiry time yet.
 func (t *keyTable) set(k *keyRecord) {
 	name := keyName(k.owner, k.text)
 	t.scratch = k.pack(t.scratch[:0])
@@ -47,10 +47,10 @@ func (t *keyTable) set(k *keyRecord) {
 	}
 }
 
-// remove deletes a key that has no expiry time yet.
+// remove deletes an idempotency key that has no expiry time yet.
 func (t *keyTable) remove(k *keyRecord) { t.byName.Delete(keyName(k.owner, k.text)) }
 
-// popExpired removes and returns a key that expired before now.
+// popExpired removes and returns an idempotency key that expired before now.
 func (t *keyTable) popExpired(now int64) (keyRecord, bool) {
 	if t.byExpiry.Len() == 0 {
 		return keyRecord{}, false

@@ -51,13 +51,15 @@ type fencingTransport struct {
 // WrappedRoundTripper returns the underlying transport, so that client-go can reach its connections.
 func (t *fencingTransport) WrappedRoundTripper() http.RoundTripper { return t.next }
 
-// reviewPath matches the POST requests that store nothing. A standby needs them to protect its metrics endpoint.
+// reviewPath matches token and access reviews, which are POST requests that store nothing. A replica that does not lead
+// still needs them, to authenticate and authorize requests to its metrics endpoint.
 var reviewPath = regexp.MustCompile(`/apis/(authentication|authorization)\.k8s\.io/[^/]+/(namespaces/[^/]+/)?[a-z]+reviews$`)
 
 func isRead(r *http.Request) bool {
 	switch r.Method {
 	case http.MethodGet, http.MethodHead, http.MethodOptions:
-		return r.Header.Get("Upgrade") == "" // exec over a WebSocket is a GET
+		// A request to upgrade the connection is no read, because exec over a WebSocket is sent as a GET.
+		return r.Header.Get("Upgrade") == ""
 	}
 	return r.Method == http.MethodPost && reviewPath.MatchString(r.URL.Path)
 }
@@ -106,7 +108,8 @@ func (t *fencingTransport) write(r *http.Request, term *term) (*http.Response, e
 		return nil, err
 	}
 	for began, retries := time.Now(), 0; ; retries++ {
-		if err := term.err(); err != nil { // check before each attempt, because a seal takes time
+		// Check before each attempt that this replica still leads, because a seal between attempts takes time.
+		if err := term.err(); err != nil {
 			return nil, err
 		}
 		attempt := r.Clone(ctx)
@@ -179,8 +182,9 @@ func bodyOf(r *http.Request) ([]byte, error) {
 // sealFor raises the mark of r's object with an empty patch. It returns the body to send next, and the object's
 // resource version after that seal.
 //
-// The seal changes the resource version, which alone must not cause a conflict. So if r requires a version, the seal
-// requires that version instead, and the returned body requires the new one.
+// The seal changes the object's resource version, which must not make the caller's write fail with a conflict. So if r
+// has a resource version as its precondition, the seal uses that precondition, and the returned body has the version
+// after the seal in its place.
 func (t *fencingTransport) sealFor(r *http.Request, body []byte, subresource string, c claim) ([]byte, string, error) {
 	object := *r.URL
 	object.RawPath, object.RawQuery = "", ""

@@ -30,8 +30,8 @@ type Recovery struct {
 // FinishRequest finishes the recovery of a paused cluster.
 type FinishRequest struct {
 	FloorRequest
-	// Starts has the lowest start of some sequences, by name. Each is created if it is unknown, and stays frozen until
-	// it is started at that value or above.
+	// Starts maps a sequence's name to the lowest value at which it may be started. Each of these sequences is created
+	// if the cluster does not have it, and stays frozen until it is started at that value or above.
 	Starts map[string]Token
 }
 
@@ -57,7 +57,8 @@ type Pause struct {
 	// Listening is how much longer to wait before RefusedStarts and UnknownSequences count as complete. The nodes learn
 	// of a sequence only when an application retries its request.
 	Listening time.Duration
-	// Overflowed are the nodes that have refused more starts than they could record. RefusedStarts is then incomplete.
+	// Overflowed are the nodes that have refused to start more sequences than they could record. RefusedStarts is then
+	// incomplete.
 	Overflowed []string
 	// Unasked are the members that did not respond. The other fields lack what those members have recorded.
 	Unasked []string

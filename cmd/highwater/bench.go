@@ -210,7 +210,8 @@ func (w *worker) run(ctx context.Context, from, until time.Time) {
 		case end.Before(from) || ctx.Err() != nil:
 			// The operation finished before the measured period, or was interrupted, so it is not counted.
 		case err != nil:
-			// Failures after the period's end count too, because the client's retries have delayed them.
+			// Count a failure even if it came after the end of the measured period, because the client's retries have
+			// delayed it.
 			w.errors[errorName(err)]++
 			w.last = err
 		case !end.After(until):

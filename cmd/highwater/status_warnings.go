@@ -12,13 +12,13 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// endpointWarnings returns the problems that only a comparison of the endpoints' views can show.
+// endpointWarnings returns the problems that only a comparison of the endpoints' status responses can show.
 func endpointWarnings(ctx context.Context, views []survey.View) []string {
 	return slices.Concat(differingKeys(views), uncomparedKeys(ctx, views), strayEndpoints(ctx, views))
 }
 
-// differingKeys returns a warning if the nodes have different API keys. A node that refuses the caller's key shows
-// no digest, but that refusal is a difference too.
+// differingKeys returns a warning if the nodes have different API keys, judging by the hash of its keys that each node
+// reports. A node that refuses the caller's API key reports no hash, but that refusal is a difference too.
 func differingKeys(views []survey.View) []string {
 	var digests, findings []string
 	nodes, accepted := map[string][]string{}, false

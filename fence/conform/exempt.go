@@ -12,7 +12,8 @@ import (
 // Exempter is a SQL Target whose tables can have exemptions: unguarded columns and operations, inserts without a
 // token, and maintenance.
 type Exempter interface {
-	// ExemptTable creates a scratch table, which Close drops. It returns nil if no guarded table has an exemption.
+	// ExemptTable creates a scratch table, which Close drops. It returns nil if no guarded table exempts any write
+	// from needing a token.
 	ExemptTable(ctx context.Context) (*ExemptTable, error)
 }
 
@@ -23,23 +24,24 @@ type ExemptTable struct {
 	Name string
 	// Upsert is the clause that makes an INSERT update the value of an existing row.
 	Upsert string
-	// These are SQL statements for maintenance, in which a transaction may write without a token. In each, {value}
-	// stands for the reason that is logged.
+	// These fields are SQL statements for maintenance, in which a transaction may write without a token. In each,
+	// {value} stands for the reason that is logged.
 	//
 	//   - BeginMaintenance starts maintenance. It is empty if the connection's role may not do that.
 	//   - EndMaintenance, unless it is empty, runs before the commit.
-	//   - CountMaintenance counts the entries of the maintenance log that have the reason.
+	//   - CountMaintenance counts the maintenance log's entries whose reason is {value}.
 	BeginMaintenance, EndMaintenance, CountMaintenance string
 	// Begin presents the tokens and runs the statements in a transaction on its own connection, which stays open.
 	// Its errors are Target.Write's.
 	Begin func(ctx context.Context, statements []Statement, tokens ...fence.Token) (Pending, error)
-	// Query is Database.Query.
+	// Query returns the first column of the first row as text, or "" if there is no row.
 	Query func(ctx context.Context, statement Statement) (string, error)
 	// Operations has, for each of the user's tables, the operations that need a token (--operations). An empty list
-	// stands for insert, update and delete. GuardOnly changes the scratch table's guard so that exactly the given
-	// operations need a token, and removes its other exemptions.
+	// stands for insert, update and delete.
 	Operations [][]string
-	GuardOnly  func(ctx context.Context, operations []string) error
+	// GuardOnly changes the scratch table's guard so that exactly the given operations need a token, and removes its
+	// other exemptions.
+	GuardOnly func(ctx context.Context, operations []string) error
 }
 
 // exemptTarget adapts an ExemptTable to the interface Target. The value that it reads for a resource combines the

@@ -82,8 +82,9 @@ func (p *Proxy) checkAuthority(ctx context.Context) {
 			p.logger.Info("the cluster confirms tokens")
 			return
 		case errors.Is(err, errForbidden):
-			// The API key may not read one of the example names that were derived from the rules. Log that once and
-			// stop checking, because the API key may still cover all names that requests really use.
+			// The API key lacks the permission to read one of the resource names that readExamples made up for this
+			// test. Log that once and stop checking, because the API key may still cover all names that requests really
+			// use.
 			p.logger.Error("the proxy's API key needs the permission read for every lease that a rule produces", "error", err)
 			return
 		case isCredentialError(err):
@@ -106,8 +107,8 @@ func isCredentialError(err error) bool {
 	return errors.Is(err, &lease.Error{Code: lease.CodeUnauthenticated}) || tlserror.RejectedCertificate(err) != nil
 }
 
-// readExamples tests the proxy's access to the cluster. For each rule that needs a token, it reads the lease of one
-// name that the rule can produce.
+// readExamples tests the proxy's access to the cluster. The proxy's rules map requests to resource names. For each rule
+// that needs a token, readExamples reads the lease of one name that the rule can produce.
 func (p *Proxy) readExamples(ctx context.Context) error {
 	for _, rule := range p.rules {
 		if rule.Exempt() {

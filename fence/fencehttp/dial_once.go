@@ -22,8 +22,9 @@ var errNotResent = errors.New("the service closed the connection or reset the st
 //     That guarantees that it has not run the request (RFC 9113, section 8.7).
 //   - With HTTP/1.1, a reused connection has broken, and the request looks idempotent.
 //
-// Only the first two cases may be repeated. A trace does not show why an HTTP/2 request is resent, and a
-// Config.Transport may have other reasons than net/http.
+// Only in the first two cases is a resend safe. Package httptrace does not show why an HTTP/2 request is resent, and a
+// user's Config.Transport may resend for other reasons than net/http. So onceTransport lets only the proxy's own
+// transport resend an HTTP/2 request that was already sent.
 type onceTransport struct {
 	http.RoundTripper
 	// onlyRefusals means that the wrapped transport is the proxy's own. That transport resends an HTTP/2 request only

@@ -23,8 +23,8 @@ func (p *Proxy) isForAnotherHost(r *http.Request) bool {
 	return p.isProxied(r) && address(&url.URL{Host: r.Host}) != address(p.target)
 }
 
-// checkDestination rejects tunnels, and requests for another host. That includes requests to the admin API, or this
-// proxy would confirm a seal that was meant for another proxy.
+// checkDestination rejects tunnels, and requests for another host. It rejects a request for another host even if its
+// path belongs to the admin API. Otherwise this proxy would confirm a seal that was meant for another proxy.
 func (p *Proxy) checkDestination(r *http.Request) error {
 	switch {
 	case r.Method == http.MethodConnect:

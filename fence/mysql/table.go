@@ -64,7 +64,7 @@ func (t table) schemaSQL() string {
 	return literal(t.schema)
 }
 
-// entrySQL is the WHERE clause that finds the table in one of the guard's lists.
+// entrySQL is the WHERE clause that finds t's row in one of the guard's own tables, such as fence.protected.
 func (t table) entrySQL() string {
 	return fmt.Sprintf(" WHERE table_schema = %s AND table_name = %s", t.schemaSQL(), literal(t.name))
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Reported counts a role's transactions that report mode allowed and enforcement would have rejected.
+// Reported counts a role's transactions that a table's guard allowed only because its mode is "report". In the
+// mode "enforce", the guard would have rejected them.
 type Reported struct {
 	Table        string    `json:"table"`
 	Role         string    `json:"role"`
@@ -23,7 +24,7 @@ type Reported struct {
 // Maintenance is a committed call of fence.maintenance. At is the start of its transaction.
 type Maintenance fence.MaintenanceRecord
 
-// State is an inspection together with what the guard has recorded.
+// State describes a database's guards: how they are installed, and their marks, counts and logs.
 type State struct {
 	Inspection
 	Marks       int64         `json:"marks"`   // the number of resources that have a mark
@@ -32,11 +33,14 @@ type State struct {
 	Reported    []Reported    `json:"reported"`
 	Maintenance []Maintenance `json:"maintenance"` // the latest 20 entries, newest first
 
-	// Evict is false if an installation has [InstallOptions.NoEvict], or if the guard predates eviction, or was upgraded
-	// from such a guard and has not been installed with [InstallOptions.Evict] since.
+	// Evict reports whether the guard evicts stalled holders. It is false in these cases:
+	//
+	//   - An installation has [InstallOptions.NoEvict].
+	//   - The guard's version predates eviction.
+	//   - The guard was upgraded from such a version, and has not been installed with [InstallOptions.Evict] since.
 	Evict     bool                `json:"evict"`
 	Evictions int64               `json:"evictions"`          // the number of sessions ended
-	Blockers  []fence.Blocker     `json:"blockers,omitempty"` // the oldest 20
+	Blockers  []fence.Blocker     `json:"blockers,omitempty"` // the 20 oldest transactions that can block a newer token
 	Resets    []fence.ResetRecord `json:"resets,omitempty"`   // the latest 20, newest first
 }
 

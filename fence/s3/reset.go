@@ -39,8 +39,8 @@ func (s *Store) Above(ctx context.Context, limit lease.Token) (all []fence.Named
 	return all, err
 }
 
-// Reset records a reset and lowers its marks, keeping their content. It returns the marks that it lowered, even with an
-// error.
+// Reset records r in the bucket, and lowers the marks that r lists. The resources' data stays unchanged. It returns the
+// marks that it lowered, even with an error.
 func (s *Store) Reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, error) {
 	if _, err := s.installed(ctx); err != nil {
 		return nil, err

@@ -15,7 +15,7 @@ type CommitError struct {
 	Unknown  bool   // the transaction may have committed
 }
 
-// CommitErrors returns the rows for "postgresql" or "mysql".
+// CommitErrors returns the errors that clients/testdata/commit-errors.csv lists for source, "postgresql" or "mysql".
 func CommitErrors(t testing.TB, source string) []CommitError {
 	t.Helper()
 	reader := csv.NewReader(strings.NewReader(Read(t, "clients/testdata/commit-errors.csv")))

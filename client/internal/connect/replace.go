@@ -107,7 +107,8 @@ func probeOn(conn net.Conn, probe *http.Request) (usable bool, _ error) {
 	return err == nil && !resp.Close && stop(), err
 }
 
-// probeThroughProxy sends a HEAD request on a connection of its own, because only net/http opens tunnels.
+// probeThroughProxy sends the HEAD request probe through an HTTP proxy. That takes a CONNECT tunnel, which only
+// net/http can open, so the request uses a separate connection that net/http dials.
 func probeThroughProxy(t *http.Transport, probe *http.Request) error {
 	address := net.JoinHostPort(probe.URL.Hostname(), cmp.Or(probe.URL.Port(), "443"))
 	tunnel, err := t.NewClientConn(probe.Context(), probe.URL.Scheme, address)

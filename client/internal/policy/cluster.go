@@ -42,8 +42,8 @@ type Cluster struct {
 	endpoints int
 	preferred int
 	health    health
-	// slowSince is when responses became slow, or Never if they are fast. recheck resets it to the current time, so that
-	// it also spaces out the early failovers during a long slowdown.
+	// slowSince is when responses became slow, or Never if they are fast. During a long slowdown, recheck occasionally
+	// lets a call try another endpoint early, and then resets slowSince to start the wait for the next such call.
 	slowSince time.Duration
 	sampled   time.Duration // when the latency last changed
 	charged   time.Duration // when a failed call last took from the retry budget
@@ -121,7 +121,8 @@ func (c *Cluster) Admit(now, queued, left time.Duration) bool {
 	return left >= c.health.sustained || now-c.lastProbe >= probeInterval
 }
 
-// Sustained returns the latency of a cluster that is slow, and otherwise zero.
+// Sustained returns the measured latency during a lasting slowdown, and otherwise zero. A slowdown counts as lasting
+// once a write that began after a slow response is slow too.
 func (c *Cluster) Sustained(now time.Duration) time.Duration { return c.current(now).sustained }
 
 func (c *Cluster) current(now time.Duration) health {

@@ -1,5 +1,5 @@
-// Notices a commit by the callback of `fenced`, in the responses that a node-postgres client receives. That costs no
-// round trip, and still works when the connection is closed or its transaction has failed.
+// Detects that the user's callback of `fenced` has committed, by watching the responses that a node-postgres client
+// receives. Watching costs no round trip, and still works when the connection is closed or its transaction has failed.
 
 import { has } from "./drivers.js";
 

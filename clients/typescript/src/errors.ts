@@ -97,8 +97,8 @@ export class StaleToken extends LeaseLost {
 }
 
 /**
- * Another transaction blocks the guard. It belongs to an older token and could not be ended, or to the same lease,
- * which is not sealed. Nothing changed; retry with the same lease.
+ * Another transaction blocks the guard. Either that transaction has an older token and could not be evicted, or it runs
+ * under the same lease, which was not sealed first. Nothing changed; retry with the same lease.
  */
 export class GuardBusy extends HighwaterError {
   static { identify(this, "GuardBusy"); }
@@ -123,7 +123,7 @@ export class Evicted extends HighwaterError {
   override readonly code: string;
   /** The resource of the transaction's lease. With several leases, it is the first by name. */
   readonly resource: string;
-  /** The token of the lease that `resource` names. */
+  /** The token that the transaction presented for `resource`. */
   readonly token: number;
 
   constructor(message: string, options: { resource: string; token: number; cause?: unknown }) {

@@ -72,11 +72,11 @@ type Recovery struct {
 	set      kubectl.StatefulSet // the StatefulSet, as this run last read or wrote it
 	replicas int                 // the number of replicas that the StatefulSet is to have
 	record   record
-	found    kubectl.Objects      // the result of the last listing
+	found    kubectl.Objects      // the pods and PersistentVolumeClaims, as this run last listed them
 	reports  map[string]podReport // by node ID
 	workers  []kubectl.Worker     // the pods that this run has created to mount volumes, the oldest first
-	created  int                  // how many worker pods this run has created
-	// mountedOn has, by claim, the machine on which a worker pod of this run has last mounted the claim.
+	created  int                  // how many pods this run has created to mount volumes, including deleted pods
+	// mountedOn maps the name of a PersistentVolumeClaim to the machine on which a pod of this run last mounted it.
 	mountedOn map[string]string
 }
 
@@ -190,8 +190,8 @@ func (k *Recovery) withState(ctx context.Context, err error) error {
 	return err
 }
 
-// Close deletes this run's worker pods. It waits a moment until they are gone, so that a quota has room for the next
-// run's workers.
+// Close deletes the temporary pods that this run has created to mount volumes. It waits a moment until they are gone,
+// so that a resource quota has room for the next run's pods.
 func (k *Recovery) Close() {
 	k.close()
 	names := workerNames(k.workers)

@@ -34,7 +34,8 @@ func (k *Recovery) mustRestart() bool {
 
 func (k *Recovery) stopsPods() bool { return k.plan.Begins() || k.mustRestart() }
 
-// Stop stops all pods or none, because that is all that a StatefulSet can do.
+// Stop stops the pods if the recovery is beginning, or if they must be restarted. It stops all of them, because a
+// StatefulSet cannot stop selected pods.
 func (k *Recovery) Stop(ctx context.Context) error {
 	f := &k.facts
 	if !k.stopsPods() {
@@ -77,7 +78,8 @@ func (k *Recovery) checkNothingIsLost(ctx context.Context) error {
 }
 
 func (k *Recovery) scale(ctx context.Context, replicas int) error {
-	if replicas > 0 { // first delete the worker pods, which tie their volumes to a machine
+	// Before starting the nodes, delete this run's temporary pods, which tie the volumes that they mount to a machine.
+	if replicas > 0 {
 		if err := k.deleteWorkers(ctx, len(k.workers)); err != nil {
 			return err
 		}
@@ -89,8 +91,9 @@ func (k *Recovery) scale(ctx context.Context, replicas int) error {
 	if err := k.update(ctx, change); err != nil {
 		return err
 	}
-	// Retry Disown, which can fail if the StatefulSet controller reorders managedFields at the same time, by writing
-	// the status.
+	// Remove this command from the StatefulSet's field managers, so that Helm can change the replicas again. Retry,
+	// because that can fail if the StatefulSet controller reorders managedFields at the same time, by writing the
+	// status.
 	const attempts = 5
 	for range attempts {
 		if k.api.Disown(ctx) == nil {
@@ -101,8 +104,8 @@ func (k *Recovery) scale(ctx context.Context, replicas int) error {
 	return nil
 }
 
-// runRecover runs highwater recover in a worker pod. The data directory and the log store come from the variables of the
-// nodes' template.
+// runRecover runs highwater recover in a temporary pod that mounts the volume of the node id. The command takes the
+// data directory and the log store from the environment variables in the StatefulSet's pod template.
 func (k *Recovery) runRecover(ctx context.Context, id string, input []byte, flags ...string) (report recovery.Report, _ error) {
 	args := []string{"recover", "--json", "--node-id=" + id, "--pause"}
 	if !slices.ContainsFunc(flags, func(flag string) bool { return strings.HasPrefix(flag, "--token-floor=") }) {
@@ -171,8 +174,8 @@ func (k *Recovery) SetAside(ctx context.Context, ids []string) error {
 }
 
 // StartNewCluster starts the pods, and waits until the new cluster serves. It also waits until a second pod has become
-// a voter; a paused cluster promotes no more than that. If the voters changed after the floor had been raised, the work
-// of finish-recovery would have to be repeated.
+// a voter, after which a paused cluster promotes no further pod. The voters must be settled before the floor is raised,
+// because a later change of voters would make it necessary to repeat the work of finish-recovery.
 func (k *Recovery) StartNewCluster(ctx context.Context) error {
 	f, c := &k.facts, k.cluster
 	if reasons := k.whyNotStart(f.Lineage.Recovery.Survivor); reasons != nil {

@@ -32,12 +32,13 @@ type Record struct {
 	Source Source
 	// Backup is the SHA-256 of the file that was restored.
 	Backup string
-	// Survivor is the node that has the new cluster's first data. It is empty if empty nodes form the cluster.
+	// Survivor is the ID of the node on which highwater recover writes the new cluster's initial data. It is empty if
+	// empty nodes form the cluster.
 	Survivor string
 	// NewCluster is the new cluster's ID. If empty nodes form the cluster, it is empty until they have done so.
 	NewCluster string
-	// Flags has the command-line flags that the recovery has carried out. It also has an entry with the prefix
-	// givenStart for each start value that the user gave for a sequence.
+	// Flags has the --guard, --sequence and --token-floor flags that the recovery has applied to the new cluster. It
+	// also has an entry "given NAME=START" for each start value that the user gave for a sequence.
 	Flags []string
 }
 

@@ -101,7 +101,7 @@ func checkKeysURL(issuer, keysURL string) error {
 	return fmt.Errorf("jwks_uri must use https, and be on loopback only if the issuer is, not %.200q", keysURL)
 }
 
-// session makes the requests of one fetch.
+// session is the HTTP client for one fetch of an issuer's discovery document and signing keys.
 type session struct {
 	client *http.Client
 	bearer string // sent with every request, if set

@@ -14,11 +14,12 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// An endpoint may be a load balancer that picks a node at random. balancerProbes is how many requests are sent to
-// detect a load balancer; they almost always reach a second node. balancerAttempts is how many requests are sent to
-// resume the nodes behind it; they almost always reach every node, even of nine.
 const (
-	balancerProbes   = 20
+	// balancerProbes is how many requests are sent to an endpoint to detect that it is a load balancer. If the load
+	// balancer picks nodes at random, that many requests almost always reach a second node.
+	balancerProbes = 20
+	// balancerAttempts is how many requests are sent to resume the nodes behind a load balancer. If it picks nodes at
+	// random, that many requests almost always reach every node, even in a cluster of nine.
 	balancerAttempts = 150
 )
 
@@ -42,7 +43,8 @@ func (r Resumption) coversAllMembers() bool {
 	return len(r.members) > 0 && !slices.ContainsFunc(r.members, func(n wire.Node) bool { return !r.has(n.ID) })
 }
 
-// Remainder names the nodes that are still paused, and their effect.
+// Remainder returns a message that names the nodes that are still paused, and says so if the cluster still refuses
+// grants.
 func (r Resumption) Remainder() string {
 	text := "still paused: " + strings.Join(r.StillPaused, ", ")
 	if !canGrant(r.members, func(n wire.Node) bool { return slices.Contains(r.StillPaused, n.ID) }) {
@@ -94,8 +96,9 @@ func (r Cluster) ResumeIfSafe(ctx context.Context, plan *Plan) (done Resumption,
 	return done, nil
 }
 
-// Resume calls [Cluster.Listen], resumes the nodes of views, and records the result in done. began is when the views
-// were requested.
+// Resume resumes the nodes at the endpoints, and records the result in done. views are the endpoints' responses to a
+// status request, and began is when that request was sent. Resume first waits to see whether applications try to start
+// a sequence; see [Cluster.Listen].
 //
 // During a recovery, the endpoints or their DNS records may still include lost machines. So an unreachable endpoint is
 // no error if every member is known to be resumed, or if another IP address of the same endpoint responds.
@@ -125,7 +128,8 @@ func (r Cluster) Resume(ctx context.Context, views []survey.View, began time.Tim
 	return errors.Join(failures...)
 }
 
-// resumeAll resumes the node of each view.
+// resumeAll resumes the node at the destination of each status response in views, and adds it to done. It returns the
+// destinations whose node is resumed, and the views of the other destinations with their errors.
 func (r Cluster) resumeAll(ctx context.Context, views []survey.View, done *Resumption) (reached []survey.Destination, failed []survey.View) {
 	for _, v := range views {
 		if v.Address != "" && v.Cluster != nil && done.has(v.Cluster.Node) {

@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/textfile"
 )
 
-// The names of the API keys that an update issues.
+// The names of the API keys that an [Update] generates: for the operator, and for nodes to join the cluster with.
 const (
 	OperatorKey = "operator"
 	JoinKey     = "join"
@@ -35,7 +35,8 @@ func (c *configuration) joinKey(keys *keyFile) string {
 	return ""
 }
 
-// nodeKeys returns the API keys in the settings of all nodes, including forgotten ones.
+// nodeKeys returns the API keys in the settings of all nodes, including former nodes whose files are kept in
+// forgottenDir.
 func (c *configuration) nodeKeys() (keys []string) {
 	for _, m := range c.members {
 		keys = union(keys, m.settings.get("API_KEY"))

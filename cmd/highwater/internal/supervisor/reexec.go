@@ -12,7 +12,7 @@ import (
 // watchdogName is the watchdog's argv[0]. It omits "highwater" so that "pkill highwater" spares the watchdog.
 const watchdogName = "lock-watchdog"
 
-// noOrders, in place of a file descriptor, makes a watchdog exit at once.
+// noOrders, if passed to watchdogCommand in place of a file descriptor, makes the started process exit at once.
 const noOrders = -1
 
 func init() {
@@ -28,7 +28,8 @@ func init() {
 	}
 }
 
-// watchdogCommand runs this executable as a watchdog that takes its orders from a file descriptor.
+// watchdogCommand returns a command that runs this executable as the watchdog, the process that starts the job and
+// kills it before its lease expires. The watchdog receives this process's instructions on the file descriptor fd.
 func watchdogCommand(fd int) *exec.Cmd {
 	path, err := executable()
 	return &exec.Cmd{Path: path, Args: []string{watchdogName, strconv.Itoa(fd)}, Err: err}

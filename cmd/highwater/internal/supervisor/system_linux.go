@@ -29,10 +29,12 @@ func setSubreaper(on bool) {
 	if on {
 		flag = 1
 	}
-	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, flag, 0, 0, 0) // available since Linux 3.4
+	// Ignore the error, because every Linux since 3.4 supports this call.
+	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, flag, 0, 0, 0)
 }
 
-// jobAttributes has the kernel kill the command if the caller and the watchdog die together.
+// jobAttributes makes the kernel kill the job's command when its parent, the watchdog process, dies. That is needed if
+// the process that renews the lease dies at the same time, and so cannot kill the job.
 func jobAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }
 
 func listProcesses() ([]process, error) {

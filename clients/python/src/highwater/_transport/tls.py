@@ -39,9 +39,9 @@ class TLS:
             self._last_read = text
             with contextlib.suppress(OSError, ValueError):
                 self._bundle = _verified(text)
-                # Also add the new CAs to the existing context. A new context cannot be built while the certificate's or
-                # TLS key's file is invalid, because module ssl loads those only from files. Until then, the old CAs
-                # stay trusted too, because a context cannot drop CAs.
+                # Add the new CAs to the existing context, in case building a new context fails below. That fails while
+                # the certificate's or TLS key's file is invalid, because module ssl loads those only from files. A
+                # context cannot drop CAs, so the old CAs stay trusted until a new context is built.
                 self._context.load_verify_locations(cadata=text)
         if (contents := self._contents()) != self._loaded and None not in contents:
             with contextlib.suppress(OSError):

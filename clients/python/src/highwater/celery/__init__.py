@@ -27,9 +27,10 @@ __all__ = ["LeasedTask"]
 class LeasedTask(Task):
     """A task that runs at least once for each job, and for one job at a time on each resource.
 
-    A job that has not started goes back to its queue for as long as it cannot have its lease. Once it has started, its
-    own error fails it, and a lost lease repeats it up to `max_crashes`. Neither a postponement nor a repeat counts
-    toward `max_retries`. Give the attributes to `app.task`, or set them in a subclass.
+    A job that has not started goes back to its queue for as long as it cannot have its lease. Once a job has started,
+    an error in its own code fails the job. If it loses its lease, it runs again, up to `max_crashes` runs. Neither
+    going back to the queue nor such a repeat counts toward `max_retries`. Pass the attributes below to `app.task`, or
+    set them in a subclass.
     """
 
     resource: str | Callable[..., str]
@@ -38,7 +39,8 @@ class LeasedTask(Task):
     coalesce = False
     """Skip a job if a run with the same arguments has both begun and succeeded since the job was sent."""
     max_crashes = 10
-    """Fail a job with `MaxRetriesExceededError` after this many runs have killed their worker or lost their lease."""
+    """How many of a job's runs may kill their worker or lose their lease. The job then fails with
+    `MaxRetriesExceededError`."""
     client: Client | None = None
     """The client that holds the leases. The default is a client with the settings of the environment."""
     hold_options: Mapping[str, Any] = {}
@@ -51,7 +53,8 @@ class LeasedTask(Task):
         super().__init__()
         _calls.check_resource(self)
         check_options(self)
-        # Protect `run` too if __call__ is overridden, because an override can call `run` itself, as Flask's does.
+        # If __call__ is overridden, make `run` refuse to start a job without a lease. An override can call `run`
+        # directly, as Flask's does, and so bypass the code that acquires the lease.
         if type(self).__call__ is not LeasedTask.__call__:
             self.run = _only_under_a_lease(self, self.run)  # type: ignore[has-type]
 
@@ -108,7 +111,10 @@ class LeasedTask(Task):
             return work()
 
     def on_success(self, retval: Any, task_id: str, args: Any, kwargs: Any) -> None:
-        """Record the job, now that its result is stored and its chain has continued. An override must call this."""
+        """Record that the job has run, so that a redelivered copy is skipped. An override must call this method.
+
+        By now, Celery has stored the job's result and continued its chain.
+        """
         if job := getattr(self.request, "highwater_job", None):
             job.record_delivery()
         super().on_success(retval, task_id, args, kwargs)

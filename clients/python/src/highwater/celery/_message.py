@@ -53,8 +53,9 @@ class Message:
         pool = app.producer_pool
         if pool.connections.connection.transport.driver_type == "amqp":
             # Wait for RabbitMQ's confirmation without a timeout, even while a resource alarm blocks publishing: the old
-            # message must stay until the new one is stored. A timeout would leave a copy in the socket, and each
-            # requeue counts toward a quorum queue's delivery limit.
+            # message must stay until the new one is stored. After a timeout, the new message would still be in the
+            # socket, and could arrive as a duplicate. A timeout would also requeue the old message, and each requeue
+            # counts toward a quorum queue's delivery limit.
             pool = producers[app.connection_for_write(transport_options={"confirm_publish": True})]
             if options.get("user_id") != pool.connections.connection.info()["userid"]:
                 options.pop("user_id", None)  # RabbitMQ refuses a message in another user's name
@@ -74,7 +75,10 @@ class Message:
             raise Reject(error, requeue=True) from error
 
     def _queues(self, app: Any) -> list[Any]:
-        """Return the worker's queues on the message's route. On Redis, only a declaration tells an exchange's type."""
+        """Return the worker's queues on the message's route, which are declared when the message is published.
+
+        On Redis, the publisher learns an exchange's type only from such a declaration.
+        """
         return [
             queue for queue in app.amqp.queues.consume_from.values()
             if (self.exchange, self.routing_key) == ("", queue.name)

@@ -1,17 +1,18 @@
-// Package saved holds the standard logger's settings from before capnslog replaced them. Package stdlog explains the
-// order of initialization.
+// Package saved holds the standard logger's settings from before capnslog, a logging library that raft-wal imports,
+// replaced them. Package stdlog explains the order of initialization.
 package saved
 
 import (
 	"io"
 	"log"
-	_ "net" // imported for the order of initialization
+	_ "net" // delays this package's initialization until just before capnslog's; see package stdlog
 	"os"
 	"reflect"
 )
 
-// The standard logger's settings, as saved before capnslog replaced them. On Windows, capnslog has fewer imports and is
-// initialized before this package, so these variables keep their default values.
+// The standard logger's settings, as saved before the library capnslog replaced them. On Windows they cannot be saved,
+// because capnslog has fewer imports there and is initialized before this package. These variables then keep their
+// default values.
 var (
 	Output io.Writer = os.Stderr
 	Flags            = log.LstdFlags

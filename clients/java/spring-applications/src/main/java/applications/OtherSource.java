@@ -102,7 +102,8 @@ final class OtherSource implements AutoCloseable {
       case ROUTER -> new Router(new Counted(pool));
       case FINAL_ROUTER -> new FinalRouter(new Counted(pool));
       case ON_DEMAND_ROUTER -> new OnDemandRouter();
-      case DOWN -> new Counted(new DriverManagerDataSource(pool.getJdbcUrl())); // fails at once
+      // Bypass the pool, so that borrowing a connection fails at once instead of waiting.
+      case DOWN -> new Counted(new DriverManagerDataSource(pool.getJdbcUrl()));
       default -> new Counted(pool);
     };
   }
@@ -130,7 +131,7 @@ final class OtherSource implements AutoCloseable {
     }
   }
 
-  /** Kotlin's classes are final by default. */
+  /** A router whose class is final, as the classes of a Kotlin application are by default. */
   static final class FinalRouter extends Router {
     FinalRouter(DataSource target) {
       super(target);

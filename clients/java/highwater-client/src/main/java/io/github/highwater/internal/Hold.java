@@ -186,8 +186,8 @@ final class Hold {
   }
 
   /**
-   * Withdraws on a worker, because a call that has reached its timeout must not block its caller
-   * any longer.
+   * Undoes an acquire with {@link #withdraw} on a background thread, because a call that has
+   * reached its timeout must not block its caller any longer.
    */
   private void withdrawInBackground(Request<Result<Grant>> request) {
     callers.enter();
@@ -221,7 +221,9 @@ final class Hold {
   }
 
   /**
-   * Seals and checks a lease, or else releases it. Returns false if the call should queue again.
+   * Makes a new lease ready for the caller, which includes the seal if the options ask for one. If
+   * that fails, it releases the lease, and either throws or returns false. False means that the
+   * call should queue again.
    */
   private boolean prepare(HeldLease lease) {
     try {

@@ -13,7 +13,7 @@ import java.util.Objects;
 import javax.sql.DataSource;
 
 /**
- * Seals a database's guard, so that no earlier holder can write after a lease has been returned.
+ * Seals a database's guard, so that no earlier holder can write once {@code hold} has returned.
  *
  * <pre>{@code
  * HoldOptions.waiting(Duration.ofMinutes(1)).seal(Guards.of(dataSource))
@@ -86,8 +86,8 @@ public final class Guards {
     }
 
     /**
-     * Returns the data source's login timeout, or a minimum if that is longer. HikariCP reports the
-     * time that it waits for a connection as its login timeout.
+     * Returns the data source's login timeout, but at least MIN_CONNECTION_WAIT_S seconds. HikariCP
+     * reports the time that it waits for a connection as its login timeout.
      */
     @Override
     public Duration connectionWait() {

@@ -46,9 +46,9 @@ final class DataSourceBean {
   // known. It stays null for a routing data source without a manager, whose connections can lead to
   // different databases.
   private volatile Access access;
-  // What the database last allowed a connection to do, such as sealing or only reading. Unlike the
-  // field access, it does not depend on whether a transaction manager presents tokens here.
-  // examine() sets it only for a database that may be a guarded primary.
+  // What the database last allowed a connection to do, such as sealing or only reading. Unlike
+  // this.access, it does not depend on whether this data source's transaction manager presents
+  // tokens. examine() sets it only for a database that may be a guarded primary.
   private volatile Access lastSeen;
   // Whether a fenced transaction manager uses the same database, and so seals it. Null until known.
   private volatile Boolean hasManager;
@@ -90,8 +90,8 @@ final class DataSourceBean {
   }
 
   /**
-   * Reports whether the application has the proxy, so that all connections pass the {@link
-   * DataSourceHook}.
+   * Reports whether the application uses {@link #proxy()} in place of the data source, so that all
+   * connections pass through the {@link DataSourceHook}.
    */
   boolean isHooked() {
     return hooked;
@@ -285,8 +285,9 @@ final class DataSourceBean {
 
   /**
    * Reports whether this data source can seal, and borrows a connection to find out if necessary.
-   * {@code reader} describes the connection that the work is reading from. If even that connection
-   * cannot tell whether there is a guard, there usually is none, so this waits only briefly.
+   * {@code reader} describes the connection that the work is reading from. If the database hides
+   * from that connection whether it has a guard, it usually has none. In that case, this method
+   * waits only briefly to borrow a connection.
    */
   private boolean provesToBeWriter(Access reader) {
     if (access != null && access != Access.READ_ONLY && access != Access.REPLICA) {
@@ -302,8 +303,8 @@ final class DataSourceBean {
   }
 
   /**
-   * Reports whether the connection may lead to a guarded primary that no fenced transaction manager
-   * uses, and that is therefore not sealed when the lease is acquired.
+   * Reports whether the connection may lead to a guarded primary database that no fenced
+   * transaction manager uses. Such a database is not sealed when the lease is acquired.
    */
   private boolean lacksManager(Connection connection) throws SQLException {
     if (hasManager != null && !DataSources.routes(target)) {
