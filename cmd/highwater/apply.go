@@ -40,11 +40,11 @@ type applyCommand struct {
 	MaxRestarts       *int   `env:"-" placeholder:"N" help:"Restart at most this many nodes, such as 1 for a canary. If that leaves restarts undone, the command exits with 1."`
 	RaiseFeatureLevel bool   `env:"-" help:"Allow the step that lets the feature level rise, after which a rollback is impossible. That step restarts, starts, removes or replaces the last node that holds the level back."`
 
-	NewCluster bool     `env:"-" help:"Form the cluster, on the first day. The flag is accepted again while that cluster runs, so it can stay in a script."`
+	NewCluster bool     `env:"-" help:"Form the cluster for the first time. The flag is accepted again while that cluster runs, so it can stay in a script."`
 	Remove     []string `env:"-" placeholder:"ID" help:"Remove a node from the cluster and the directory, and disable its service. Repeatable."`
 	Replace    []string `env:"-" placeholder:"ID" help:"Let a node whose machine or data is lost join as a new member. A member that serves is left alone. Repeatable."`
 	Start      []string `env:"-" placeholder:"ID" help:"Enable and start a node that someone has stopped, that exited because of its settings, or that you have repaired by hand. It also lets a running node join again after highwater node remove. Repeatable."`
-	Overwrite  []string `env:"-" placeholder:"ID" help:"Discard a machine's version of its files, even if that revives a revoked API key. Repeatable."`
+	Overwrite  []string `env:"-" placeholder:"ID" help:"Discard edits that were made to the files on this node's machine, even if that revives a revoked API key. Repeatable."`
 
 	Renew    bool     `env:"-" help:"Issue new certificates, which keep their names."`
 	Name     []string `env:"-" placeholder:"NAME" help:"The cluster's DNS name, to add to every certificate. Repeatable."`

@@ -32,7 +32,7 @@ type recoveryFlags struct {
 	Guard      []guards.Target `sep:"none" placeholder:"TARGET" help:"With --recover: continue above the marks of this guard. Repeat it for each guard."`
 	Sequence   []startArg      `sep:"none" env:"-" placeholder:"NAME=START" help:"With --recover: issue no value of this sequence below START. Repeatable."`
 	TokenFloor string          `placeholder:"N" help:"With --recover: issue tokens above N, as well as above the automatic floor and all known tokens."`
-	Resume     bool            `env:"-" help:"With --recover: the guards and sequences are complete, so resume without asking."`
+	Resume     bool            `env:"-" help:"With --recover: --guard and --sequence list all that is needed, so resume without asking."`
 
 	AbandonRecovery bool `env:"-" help:"Give up an unfinished recovery that has changed no data, and start the old cluster again."`
 }

@@ -58,7 +58,7 @@ func requireConsent(ctx context.Context, out *streams, question, risk string) er
 // growthFlags is embedded by commands that ask for confirmation only before they raise a counter so far that it could
 // overflow a column.
 type growthFlags struct {
-	Yes bool `help:"Do not ask before making small tokens or values large. Without a terminal, that requires this flag."`
+	Yes bool `help:"Do not ask before raising tokens or sequence values so far that they could overflow a column. Without a terminal, such a raise requires this flag."`
 }
 
 // confirmGrowth warns and asks for confirmation if an action raises a counter so far that it could overflow a column.

@@ -20,7 +20,7 @@ import (
 type proxyAuthority struct {
 	Authority   authorityURLs `placeholder:"URLS" help:"Comma-separated URLs of the cluster, which must then confirm that each token holds its resource's lease."`
 	AuthorityCA string        `name:"authority-ca" placeholder:"FILE" help:"CA bundle that verifies the nodes. Default: HIGHWATER_TLS_CA, or the system roots."`
-	NoAuthority bool          `help:"Allow a new state directory without --authority. Stale tokens then pass if it replaces a lost one. --authority overrides this."`
+	NoAuthority bool          `help:"Allow a new state directory without --authority. If the directory replaces a lost one, stale tokens then pass. --authority overrides this flag."`
 }
 
 // authorityURLs is the value of --authority. It must not be empty, so that an unset shell variable does not remove the

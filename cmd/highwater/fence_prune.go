@@ -16,8 +16,8 @@ type fencePrune struct {
 	OlderThan     time.Duration `default:"24h" help:"Keep the marks that were raised more recently, such as 12h or 7d."`
 	LockTimeout   time.Duration `default:"1s" env:"-" help:"How long each of five attempts waits for open transactions. New writers can wait behind it."`
 	DryRun        bool          `help:"Check and count, but change nothing."`
-	OnlyCluster   bool          `env:"-" help:"Confirm that no writer uses another cluster, if the marks leave a doubt."`
-	ReopenInserts bool          `env:"-" help:"Let --allow-insert exempt the pruned resources again."`
+	OnlyCluster   bool          `env:"-" help:"Confirm that no writer uses another cluster, if the command cannot tell that the marks come from this cluster."`
+	ReopenInserts bool          `env:"-" help:"Prune although tables with --allow-insert then accept inserts without a token for the pruned resources."`
 }
 
 // Help is shown by kong.

@@ -28,7 +28,7 @@ type fenceVerify struct {
 	endpointFlags
 	Static   bool   `help:"Inspect without writing. Fails if the guard is not enforced."`
 	Dev      bool   `help:"Take tokens from a temporary cluster instead of --endpoints."`
-	Paths    string `placeholder:"FILE.json" type:"existingfile" help:"Your write paths. Default: scratch data."`
+	Paths    string `placeholder:"FILE.json" type:"existingfile" help:"File that lists the ways in which your applications write, to test each. Default: test on scratch data."`
 	Resource string `placeholder:"NAME" help:"The resource that the paths write to."`
 	Restart  string `placeholder:"CMD" help:"Shell command that restarts the store during the check."`
 }

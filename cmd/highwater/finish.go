@@ -26,7 +26,7 @@ type finishRecovery struct {
 	clientFlags
 	Guard    []guards.Target `sep:"none" placeholder:"TARGET" help:"Continue above the marks of this guard. Repeat it for each guard."`
 	Sequence []startArg      `sep:"none" env:"-" placeholder:"NAME=START" help:"Issue no value of this sequence below START. Repeatable."`
-	Resume   bool            `env:"-" help:"Then resume the cluster. Fails and leaves it paused if a sequence is unchecked. Waits up to a minute for a leader."`
+	Resume   bool            `env:"-" help:"Then resume the cluster. Fails and leaves it paused if the plan lists a sequence as unchecked, because it could repeat values. Waits up to a minute for a leader."`
 	DryRun   bool            `help:"Show the plan, and change nothing."`
 	Yes      bool            `help:"Do not ask for confirmation."`
 }

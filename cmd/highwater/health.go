@@ -21,7 +21,7 @@ const certificateHint = "a certificate was rejected; check --tls-ca, --tls-cert 
 
 type health struct {
 	clientFlags
-	Cluster bool `env:"-" help:"Check the whole cluster, through every endpoint. Exit with 0 if it is healthy, so that a node may stop, 1 if it is degraded or full, and 69 if it cannot grant."`
+	Cluster bool `env:"-" help:"Check the whole cluster, through every endpoint. Exit with 0 if it is healthy, so that one node can safely stop, 1 if it is degraded or too short of memory for new leases, and 69 if it cannot grant."`
 	// Wait has no environment variable, because HIGHWATER_WAIT may be set for acquire and lock.
 	Wait time.Duration `default:"0s" env:"-" help:"How long to wait for the node to become ready, or the cluster healthy, as after a start (up to 24h)."`
 }

@@ -22,7 +22,7 @@ type initCommand struct {
 	Update bool     `env:"-" help:"Bring every node's directory and operator.env up to date. ID=HOST adds a node, or changes its address."`
 	Renew  bool     `env:"-" help:"With --update: issue new certificates, which keep their names."`
 	Forget []string `env:"-" placeholder:"ID" help:"With --update: drop a node that was removed from the cluster. Repeatable."`
-	Yes    bool     `env:"-" help:"With --update: do not ask before dropping an address while no node answers."`
+	Yes    bool     `env:"-" help:"With --update: if no node responds, do not ask before forgetting a node or changing its address. If the cluster still runs, that change can let a second cluster form."`
 }
 
 // Help is shown by kong.

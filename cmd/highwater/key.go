@@ -13,7 +13,7 @@ import (
 )
 
 type key struct {
-	New keyNew `cmd:"" help:"Print a line for --auth-file: for a new API key, or for the tokens of an issuer."`
+	New keyNew `cmd:"" help:"Print a line for --auth-file: for a new API key, or for the JWTs of an OpenID Connect issuer."`
 }
 
 type keyNew struct {
@@ -26,8 +26,8 @@ type keyNew struct {
 	AddTo string `env:"-" placeholder:"FILE" help:"Append the line to this auth file, such as cluster/keys, and print only the API key."`
 
 	Issuer   string `placeholder:"URL" help:"Accept tokens (JWTs) of this OpenID Connect issuer, and generate no API key."`
-	Subject  string `help:"Subject of those tokens, such as system:serviceaccount:billing:worker. It may end in *."`
-	Audience string `help:"Audience of those tokens. Default: highwater."`
+	Subject  string `help:"With --issuer: subject of the JWTs, such as system:serviceaccount:billing:worker. It may end in *."`
+	Audience string `help:"With --issuer: audience of the JWTs. Default: highwater."`
 }
 
 // identity returns the auth file's line that accepts an issuer's tokens, and whether the flags ask for such a line.

@@ -50,7 +50,7 @@ type acquire struct {
 	Holder    string         `help:"Holder name (informational). Default: USER@HOST."`
 	Wait      time.Duration  `default:"0s" help:"How long to queue if the lease is held, up to 24h."`
 	Session   sessionArg     `placeholder:"ID" help:"Attach the lease to this session."`
-	LockDelay time.Duration  `default:"0s" help:"Keep the resource vacant this long unless the lease is released, up to 1m."`
+	LockDelay time.Duration  `default:"0s" help:"If the lease ends without a release, keep the resource vacant this long, up to 1m."`
 	Metadata  string         `placeholder:"JSON" help:"JSON object stored with the lease, up to 4 KiB."`
 	grantFlags
 }

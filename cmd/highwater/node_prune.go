@@ -33,7 +33,7 @@ type nodePrune struct {
 	clientFlags
 	Keep []string `required:"" env:"-" placeholder:"ID" help:"Nodes to keep. Each must be a healthy voter."`
 	// The Helm chart sets the following flags through the environment.
-	CheckRestart string `enum:"no,upgrade,rollback" default:"no" help:"Helm hook: fail if a restart risks the quorum."`
+	CheckRestart string `enum:"no,upgrade,rollback" default:"no" help:"Helm hook: fail if restarting the pods one at a time, for an upgrade or a rollback, could lose the quorum."`
 	BestEffort   bool   `help:"Helm hook: remove nodes even if a kept one is unhealthy, and only warn about failures. Removals still keep a quorum."`
 	OnlyIfExists string `hidden:"" placeholder:"FILE" help:"Helm hook: do nothing unless this file exists, which it does not before the first install."`
 }

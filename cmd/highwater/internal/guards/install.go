@@ -20,18 +20,18 @@ type InstallOptions struct {
 
 	Cooperative bool `help:"Guard no table: reject stale tokens, but do not check writes without a token."`
 
-	Operations     []string `sep:"none" placeholder:"LIST" help:"Which of insert,update,delete need a token. At first: all three."`
+	Operations     []string `sep:"none" placeholder:"LIST" help:"Which of insert,update,delete need a token. Default for a new guard: all three."`
 	Columns        []string `xor:"columns" placeholder:"COLUMN" help:"Guard only these columns and the resource name on UPDATE."`
 	AllColumns     bool     `xor:"columns" help:"Undo --columns."`
 	AllowInsert    *bool    `xor:"insert" help:"Allow INSERT without a token until the row's resource is first claimed."`
 	NoAllowInsert  bool     `xor:"insert" help:"Undo --allow-insert."`
 	Maintainer     []string `xor:"maintainer" placeholder:"ROLE" sep:"none" help:"Role that may run maintenance. Repeatable."`
 	NoMaintainer   bool     `xor:"maintainer" help:"Undo --maintainer."`
-	Writer         []string `xor:"writer" placeholder:"ROLE" sep:"none" help:"Role that may present tokens. Repeatable. At first: the owner and roles with write grants; with --cooperative, only the installing role."`
+	Writer         []string `xor:"writer" placeholder:"ROLE" sep:"none" help:"Role that may present tokens. Repeatable. Default for a new guard: the owner and roles with write grants; with --cooperative, only the installing role."`
 	DefaultWriters bool     `xor:"writer" help:"Undo a table's --writer on PostgreSQL."`
 
-	Mode          *fence.Mode    `enum:"enforce,report" placeholder:"MODE" help:"enforce, as at first, rejects writes without a token; report counts them."`
-	LockTimeout   *time.Duration `placeholder:"DURATION" help:"How long a new token waits for older transactions: 1ms to 24h (MySQL, MariaDB: whole seconds). At first: 3s."`
+	Mode          *fence.Mode    `enum:"enforce,report" placeholder:"MODE" help:"enforce rejects writes without a token; report counts them. Default for a new guard: enforce."`
+	LockTimeout   *time.Duration `placeholder:"DURATION" help:"How long a new token waits for older transactions: 1ms to 24h (MySQL, MariaDB: whole seconds). Default for a new guard: 3s."`
 	NoEvict       *bool          `help:"Never end the session of a stalled holder; a new token fails after --lock-timeout instead."`
 	Evict         bool           `help:"Undo --no-evict, and turn eviction on if an upgrade has left it off."`
 	NoTransaction bool           `help:"With --print: omit BEGIN and COMMIT, for a migration tool's transaction."`

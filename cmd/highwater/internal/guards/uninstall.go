@@ -9,7 +9,7 @@ import (
 
 // UninstallOptions are the flags of fence uninstall.
 type UninstallOptions struct {
-	Table       string `placeholder:"T" help:"Table to stop guarding, named as it was installed. It may be gone."`
+	Table       string `placeholder:"T" help:"Table to stop guarding, named as it was installed. The table need not exist any more."`
 	Cooperative bool   `help:"Remove the database's cooperative guard."`
 	DropMarks   bool   `help:"Also drop the marks. A reinstalled guard then accepts old tokens."`
 
