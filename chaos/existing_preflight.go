@@ -78,8 +78,8 @@ func (r *run) preflight(ctx context.Context, load *Load) error {
 }
 
 // preflightCommands checks that the run can measure the effect of the user's fault commands. For that, it must be able
-// to hold a lease, and to read the cluster's health. A failure is an error only if the run has commands in
-// Config.Tolerate, which must cost no holder its lease.
+// to hold a lease, and to read the cluster's health. A failed check is an error only if Config.Tolerate is set, because
+// the run must then verify that no holder loses its lease during those commands.
 func (r *run) preflightCommands(ctx context.Context, load *Load) error {
 	e := r.existing
 	if !e.leases {
@@ -134,8 +134,8 @@ func (p probe) explain(who string, err error) error {
 	return hint.With(fmt.Errorf("%s cannot %s, so no fault was injected: %s%v", who, p.what, status, err), "%s", remedy)
 }
 
-// tryLease, like the other checks that precede a run, does not fail if its lease or session has disappeared. These
-// checks test only that the cluster accepts a request, and leave the invariants to Check.
+// The following try methods, which precede a run, test only that the cluster accepts a kind of request. They do not
+// fail if their lease or session has disappeared, because finding such violations is the job of the function Check.
 
 func (e *existing) tryLease(ctx context.Context) error {
 	err := e.acquireAndRelease(ctx, e.request())
@@ -163,7 +163,8 @@ func (e *existing) tryGroup(ctx context.Context) error {
 	return e.acquireAndRelease(ctx, r)
 }
 
-// tryBatch needs only the batch to be accepted, so its one operation releases a lease that does not exist.
+// tryBatch checks that the cluster accepts a batch request. The result of the batch's one operation does not matter, so
+// that operation releases a lease that does not exist.
 func (e *existing) tryBatch(ctx context.Context) error {
 	release := lease.Operation{Release: &lease.ReleaseRequest{Resource: e.request().Resource, Token: 1}}
 	_, err := e.client.Batch(ctx, lease.BatchRequest{Operations: []lease.Operation{release}})

@@ -132,8 +132,9 @@ func (c *Client) submit(ctx context.Context, q *batcher, o lease.Operation, alon
 // backgroundKey marks the context of a renewal that no caller is waiting for.
 type backgroundKey struct{}
 
-// queueDelay returns how long a call may wait in a batch for the batcher's previous request to finish. The delay is
-// longer while the cluster is slow, which makes batches larger and keeps fewer requests open.
+// queueDelay returns how long a call may wait in a batch for the batcher's previous request to finish. The delay grows
+// with the measured latency of the cluster's responses while those stay slow. That makes batches larger, and keeps
+// fewer requests open.
 func (c *Client) queueDelay(now time.Duration, one *call) time.Duration {
 	delay := policy.Never
 	if one.operation.Renew == nil || one.ctx.Value(backgroundKey{}) == nil {
@@ -167,9 +168,9 @@ func (q *batcher) join(c *Client, one *call) *batch {
 		b.flush.Reset(0)
 		b = nil
 		if delay == minQueueDelay {
-			// The batch is full. Unless calls may be delayed for longer than usual, as on a slow cluster, let the next
-			// batch leave without waiting for the full batch's response. The two then reach the leader at about the
-			// same time, and can share a Raft log entry.
+			// The batch is full. Let the next batch leave without waiting for the full batch's response, so that both
+			// reach the leader at about the same time, and can share a Raft log entry. The next batch does wait if the
+			// delay is above its minimum, as it is while the cluster responds slowly.
 			q.previous = nil
 		}
 	}

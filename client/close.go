@@ -11,12 +11,13 @@ import (
 // closeGrace is how long Close lets a request in progress continue, so that its outcome is usually known.
 const closeGrace = time.Second
 
-// Close stops the client's background work and closes its connections, except those of a custom Config.HTTP.
-// Waits and event streams end, and later calls fail with [ErrClosed]. Other calls in progress are not retried, and
-// fail with it unless a response arrives within about a second.
+// Close stops the client's background work and closes its connections, except those of a custom Config.HTTP. Waits and
+// event streams end, and later calls fail with [ErrClosed]. Other calls in progress are not retried, and fail with
+// ErrClosed unless a response arrives within about a second.
 //
-// The contexts of held leases and sessions are cancelled with ErrClosed. Close does not release them, because work may
-// still be running under them: their own Close methods still do, and otherwise they expire.
+// The contexts of held leases and sessions are cancelled with ErrClosed. Close does not release the leases and
+// sessions, because work may still be running under them. You can still release each with its own Close method;
+// otherwise it expires.
 //
 // Close does not block, may be called again, and always returns nil.
 func (c *Client) Close() error {
@@ -43,7 +44,8 @@ func (c *Client) untilClosed(ctx context.Context) (context.Context, context.Canc
 
 type cleanupKey struct{}
 
-// forCleanup returns a context for a release or a withdrawal. It outlives ctx, and a closed client accepts it.
+// forCleanup returns a context for a request that cleans up, such as releasing a lease or leaving a queue. The context
+// outlives ctx, and a closed client still sends requests that have it.
 func forCleanup(ctx context.Context) context.Context {
 	return context.WithValue(context.WithoutCancel(ctx), cleanupKey{}, true)
 }

@@ -15,7 +15,8 @@ const unknownAge = time.Duration(math.MaxInt64)
 // commit index, so the state could be arbitrarily old.
 var errNeverCurrent = unavailable("this node has not heard from a leader since it started")
 
-// age returns an upper bound on the age of the state: it has everything acknowledged before that long ago.
+// age returns an upper bound on how outdated this node's state is. With an age of 2 s, for example, the state has every
+// change that the cluster had acknowledged 2 s ago.
 func (n *viewLayer) age() time.Duration {
 	if n.up.established() && n.raft.Load().State() == raft.Leader && len(n.members()) == 1 {
 		return 0 // this node leads and is the only member, so its state is always current

@@ -111,9 +111,9 @@ func (e *ConflictError) Error() string {
 func (e *ConflictError) Is(target error) bool { return target == ErrFenced }
 func (e *ConflictError) Unwrap() error        { return e.Cause }
 
-// The SQLSTATEs of the PostgreSQL guard that have an error of their own here.
-// The others (TF004 unacceptable token, TF005 operation that cannot be fenced,
-// TF006 tampering) are the caller's to read in the driver's error.
+// SQLSTATEs that this package recognizes. Those that begin with TF come from the PostgreSQL guard, and [Translate]
+// turns each into an error of this package. The guard's other codes (TF004 unacceptable token, TF005 operation that
+// cannot be fenced, TF006 tampering) are not translated, so callers find them in the driver's error.
 const (
 	stateStale    = "TF001"
 	stateNoClaim  = "TF002"
@@ -194,10 +194,10 @@ func Translate(err error) error {
 	return err
 }
 
-// Check translates err and, if a guard refused a token that ctx carries as
-// stale or in conflict, cancels the context that WithToken made for it. InTx
-// and Seal call it; call it yourself around SQL that you send without them.
-// If err results from ctx ending, Check adds the cause, such as a lost lease.
+// Check applies [Translate] to err. If a guard has rejected one of ctx's tokens, because it is stale or another holder
+// has used it, Check also cancels the context that WithToken made for that token. InTx and Seal call Check; call it
+// yourself around SQL that you send without them. If err results from ctx ending, Check adds the cause, such as a lost
+// lease.
 func Check(ctx context.Context, err error) error {
 	err = Translate(err)
 	var stale *StaleTokenError

@@ -47,7 +47,8 @@ func withoutCause(ctx context.Context, err error) error {
 	return err
 }
 
-// commitError classifies the error of a commit. Only pgx says whether it has sent the COMMIT.
+// commitError wraps the error of a commit if the session has ended, or if the commit may have succeeded. Otherwise it
+// returns err. It assumes that COMMIT was sent unless the driver says otherwise, which only pgx can do.
 // clients/testdata/commit-errors.csv has the cases.
 func commitError(err error) error {
 	var pgx interface{ SafeToRetry() bool }

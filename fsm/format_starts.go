@@ -8,9 +8,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// StageStarts returns the Stage commands, at least one, for a restore that has no backup and only sets lower bounds for
-// sequences. After that restore, each sequence in starts is frozen (issues nothing) until it is started, at its value
-// in starts or above. Names and values must be valid.
+// StageStarts prepares a restore that has no backup, and only sets lower bounds for sequences. It returns the commands,
+// at least one, that upload the restore's data in chunks. After the restore, each sequence in starts is frozen until
+// someone starts it, which is allowed only at or above its value in starts. Names and values must be valid.
 func StageStarts(restore lease.RequestID, starts map[string]lease.Token) []Stage {
 	stages := []Stage{{Restore: restore}}
 	for _, name := range slices.Sorted(maps.Keys(starts)) {

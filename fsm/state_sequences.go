@@ -18,14 +18,14 @@ func (s *State) findSequence(name string) (q sequence, exists bool) {
 	return q, exists
 }
 
-// setSequence stores a sequence, and charges a new one to creator.
+// setSequence stores a sequence. If the sequence is new, it counts toward the usage of the API key named creator.
 func (s *State) setSequence(name string, q sequence, creator string) {
 	old, existed := s.sequences.Set(name, q)
 	s.frozen += q.frozenCount() - old.frozenCount()
 	if existed {
 		return
 	}
-	if s.level < LevelTenants { // snapshots cannot record a creator yet
+	if s.level < LevelTenants { // record no creator, because this feature level's snapshots cannot store one
 		creator = ""
 	}
 	if creator != "" {

@@ -24,7 +24,8 @@ const sealTimeout = 10 * time.Second
 
 const accountPrefix = "system:serviceaccount:"
 
-// guard talks to one Kubernetes cluster, and to its installation of guard.yaml unless the lock is Unguarded.
+// guard talks to one Kubernetes cluster's API server. It also verifies and seals the admission policies that guard.yaml
+// has installed there, unless the user has chosen Unguarded.
 type guard struct {
 	name   string
 	config *rest.Config
@@ -62,7 +63,8 @@ func (g *guard) ping(ctx context.Context) error {
 }
 
 // sealShared verifies the guard, and raises its shared mark, which applies to all objects, to token. It does nothing if
-// it has already done so for this token. It returns the user and token that the leader's writes must present.
+// it has already done so for this token. It returns the user and token that the writes of the leading controller must
+// present.
 func (g *guard) sealShared(ctx context.Context, token fence.Token) (claim, error) {
 	if c := g.sealed.Load(); c != nil && c.token == token {
 		return *c, nil
@@ -74,9 +76,9 @@ func (g *guard) sealShared(ctx context.Context, token fence.Token) (claim, error
 	return c, g.raise(ctx, c)
 }
 
-// verify fails unless every admission policy of the guard works, so that nobody leads behind a guard that would admit
-// an older token. It tests each policy with a dry-run write to the service account that stores the shared mark, and so
-// changes nothing.
+// verify fails unless every admission policy of the guard works, so that no controller becomes the leader while the
+// guard would admit an older token. It tests each policy with a dry-run write, and so changes nothing. The write goes
+// to the service account that stores the guard's mark for all objects.
 func (g *guard) verify(ctx context.Context, token fence.Token) (c claim, err error) {
 	ctx, cancel := context.WithTimeout(ctx, sealTimeout)
 	defer cancel()
@@ -98,11 +100,11 @@ func (g *guard) verify(ctx context.Context, token fence.Token) (c claim, err err
 	case d.kind != restricted:
 		return c, err
 	}
-	// Test the policy that checks the shared mark. It must reject the token -1, even if there is no mark yet.
+	// Test the policy that checks the mark for all objects. It must reject the token -1, even if there is no mark yet.
 	return c, g.awaitFenced(ctx, c, -1)
 }
 
-// raise sets the guard's shared mark to c's token, and returns when the API server's cache has the new mark.
+// raise sets the guard's mark for all objects to c's token, and returns when the API server's cache has the new mark.
 func (g *guard) raise(ctx context.Context, c claim) error {
 	ctx, cancel := context.WithTimeout(ctx, sealTimeout)
 	defer cancel()
@@ -116,8 +118,9 @@ func (g *guard) raise(ctx context.Context, c claim) error {
 	return g.explain(err, c)
 }
 
-// explain adds the API server's address and the likely repair to an error from checking or raising the guard's shared
-// mark. It does not wrap a Forbidden or NotFound error, which a caller would mistake for the status of its own object.
+// explain adds the API server's address and the likely repair to an error from checking or raising the guard's mark for
+// all objects. It does not wrap a Forbidden or NotFound error, which a caller would mistake for the status of its own
+// object.
 func (g *guard) explain(err error, c claim) error {
 	switch {
 	case err == nil:
@@ -137,15 +140,16 @@ func (g *guard) whoAmI(ctx context.Context) (string, error) {
 	_, err := g.call(ctx, http.MethodPost, g.url("apis/authentication.k8s.io/v1/selfsubjectreviews"), body, nil, &review)
 	user := review.Status.UserInfo.Username
 	if err == nil && !strings.HasPrefix(user, accountPrefix) {
-		// Fenced writes impersonate the controller's own user. Any user other than a service account would lose its
-		// groups that way.
+		// A fenced write carries its token in impersonation headers, so the controller impersonates its own user.
+		// Impersonation keeps the groups only of a service account, so any other user could lose permissions.
 		err = fmt.Errorf("the controller must run as a service account, or Unguarded, not as %q", user)
 	}
 	return user, err
 }
 
 // awaitFenced waits until the guard rejects token, which is older than the token of c. It repeats a dry-run write until
-// the policy that checks the shared mark denies it. It fails if ctx ends first, or if the token of c is itself stale.
+// the policy that checks the mark for all objects denies the write. It fails if ctx ends first, or if the token of c is
+// itself stale.
 func (g *guard) awaitFenced(ctx context.Context, c claim, token int64) error {
 	older := c
 	older.token.Number = token
@@ -187,7 +191,8 @@ func (g *guard) sealObject(ctx context.Context, url, required string, c claim) (
 	return object.ResourceVersion, nil
 }
 
-// call sends JSON, and decodes the response into result unless that is nil. A denial is also an error.
+// call sends a JSON body to the API server, presenting c's token unless c is nil. It decodes the response into result
+// unless that is nil. If one of the guard's policies denies the request, d describes the denial, and err is set too.
 func (g *guard) call(ctx context.Context, method, url, body string, c *claim, result any) (d denial, err error) {
 	client, err := g.client()
 	if err != nil {

@@ -66,8 +66,8 @@ func (r *revoke) Run(ctx context.Context, c *client.Client, out *streams) error 
 		return out.print(revoked, func(w io.Writer) { fmt.Fprintf(w, "revoked token %d\n%s\n", token, printable.Line(revoked.Note)) })
 	}
 	state := before.State
-	// If the lease ended just before the revocation, only its minimum hold was revoked. Read the token again to find
-	// out.
+	// Read the token's state again, so that the output says what was revoked. If the lease ended between the first read
+	// and the revocation, only its minimum hold was revoked.
 	if state == lease.StateCurrent && before.MinHoldRemaining > 0 {
 		if after, err := c.Token(ctx, token); err == nil && after.State != lease.StateRevoked {
 			state = after.State

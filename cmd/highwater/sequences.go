@@ -70,8 +70,8 @@ func (s *sequenceStart) Run(ctx context.Context, c *client.Client, out *streams)
 }
 
 // withRemedy adds a hint to the error of a refused start. If the sequence exists and the cluster is paused for a
-// recovery, the hint replaces the usual advice to delete the sequence. Deleting would hide the sequence from the plan
-// of finish-recovery, and from the check of resume.
+// recovery, the hint replaces the usual advice to delete the sequence. The commands finish-recovery and resume look for
+// the sequences that still need a start, and would overlook a deleted sequence.
 func (s *sequenceStart) withRemedy(ctx context.Context, c *client.Client, err error) error {
 	switch refusal, ok := errors.AsType[*lease.Error](err); {
 	case ok && refusal.Code == lease.CodeBadRequest && refusal.Field == "start":
@@ -85,8 +85,9 @@ func (s *sequenceStart) withRemedy(ctx context.Context, c *client.Client, err er
 	return err
 }
 
-// confirm asks for confirmation if the new start of a frozen sequence could overflow a column (see mayOverflow). It does
-// not ask about a deleted sequence, which cannot be told from a new sequence.
+// confirm asks for confirmation if the new start of a frozen sequence could overflow a database column that stores its
+// values (see mayOverflow). It does not ask about a deleted sequence, which looks like a new sequence and so has no
+// last value to compare with.
 func (s *sequenceStart) confirm(ctx context.Context, c *client.Client, out *streams) error {
 	to := lease.Token(s.Start)
 	if !mayOverflow(0, to) {

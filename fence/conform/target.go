@@ -58,7 +58,8 @@ type Deleter interface {
 // Opener is a Target that supports Seal, and can keep a write open after the guard has admitted it. Other methods may
 // be called meanwhile.
 type Opener interface {
-	// Open begins a write on the first path, and returns when the guard has admitted it. Its errors are Write's.
+	// Open begins a write on the first write path that Target.Paths lists, and returns when the guard has admitted the
+	// write. It fails with the same errors as Target.Write.
 	Open(ctx context.Context, resource, value string, tokens ...fence.Token) (Pending, error)
 }
 
@@ -143,7 +144,8 @@ type Access struct {
 	Who  string `json:"who"`  // a role, user or trigger
 	What string `json:"what"` // a table or setting
 	May  string `json:"may"`  // Who's permissions on What
-	// Tried lists the write paths from --paths that were seen to write with the account Who. Run sets it.
+	// Tried names the user's write paths (--paths) that the check saw writing to What as Who, separated by commas.
+	// [Run] fills it in, so a Target leaves it empty.
 	Tried string `json:"tried,omitempty"`
 }
 

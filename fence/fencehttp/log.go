@@ -25,7 +25,7 @@ const (
 type boundedLog struct {
 	logger hclog.Logger
 	mu     sync.Mutex
-	quotas map[string]logQuota // by kind
+	quotas map[string]logQuota // by message, or by a rejection's error code
 }
 
 type logQuota struct {
@@ -76,8 +76,8 @@ func (l *boundedLog) takeLine(kind string) (omitted int, ok bool) {
 	return omitted, ok
 }
 
-// logFields returns the log fields that describe a request. It leaves out the query, which can hold a signature, and
-// another host's path, which can be a secret.
+// logFields returns the log fields that describe a request. It leaves out the query, which can hold a signature. If the
+// request was meant for a server other than the guarded service, it also leaves out the path, which can be a secret.
 func (p *Proxy) logFields(r *http.Request) []any {
 	fields := []any{"client", r.RemoteAddr, "method", loggable(r.Method)}
 	if !p.isForAnotherHost(r) && (r.URL.Host == "" || address(r.URL) == address(p.target)) {

@@ -25,7 +25,8 @@ func (g guarded) guardedColumns() string {
 	if len(g.Columns) == 0 {
 		return ""
 	}
-	// Ignore the error for an invalid expression, because the method triggers returns it during the same installation.
+	// Ignore the error for an invalid expression. The same installation also calls [guarded.triggers], which returns
+	// that error.
 	_, columns, _ := bind(g.resource, "NEW")
 	columns = append(columns, g.Columns...)
 	for i, c := range columns {
@@ -39,9 +40,10 @@ func (g guarded) selectColumns() string {
 	return "SELECT " + cmp.Or(g.guardedColumns(), "1") + " FROM " + g.qualify(g.name) + notAView + " LIMIT 0"
 }
 
-// maintainedBy returns the name of the stored procedure that represents this list of maintainers, or "" if there are
-// none. The guard treats an account as a maintainer if it has EXECUTE on that procedure. The name is a hash of the
-// maintainers alone. It cannot include the table's database, which is unknown when Plan generates a script.
+// maintainedBy returns the name of the stored procedure that represents e.Maintainers, the roles that may write without
+// tokens for maintenance. It returns "" if there are none. The guard treats an account as a maintainer if it has
+// EXECUTE on that procedure. The name is a hash of the maintainers alone. It cannot include the table's database, which
+// is unknown when Plan generates a script.
 func (e Exemptions) maintainedBy() string {
 	if len(e.Maintainers) == 0 {
 		return ""
@@ -50,8 +52,8 @@ func (e Exemptions) maintainedBy() string {
 	return fmt.Sprintf("maintain_%x", sum[:16])
 }
 
-// maintainProcedure creates the procedure that maintainedBy names. The procedure has no effect until fence.exemptions
-// names it.
+// maintainProcedure returns the statement that creates the procedure through which e.Maintainers begin to write without
+// tokens. The procedure has no effect until a table's entry in fence.exemptions names it.
 func (e Exemptions) maintainProcedure() statement {
 	return parseStatement(fmt.Sprintf(`CREATE DEFINER=%s PROCEDURE fence.%s(p_reason TEXT CHARACTER SET utf8mb4)
   MODIFIES SQL DATA SQL SECURITY DEFINER
@@ -60,8 +62,8 @@ BEGIN
 END`, account(owner), e.maintainedBy()))
 }
 
-// dropUnusedMaintainers drops the procedures fence.maintain_* that no table's entry in fence.exemptions refers to. Each
-// represents a list of maintainers, who lose their grant with it.
+// dropUnusedMaintainers drops the procedures fence.maintain_* that no table's entry in fence.exemptions refers to.
+// EXECUTE on such a procedure lets an account write without tokens for maintenance, and dropping it revokes that grant.
 func dropUnusedMaintainers(ctx context.Context, conn *sql.Conn) error {
 	names, err := sqlrows.Texts(ctx, conn, `SELECT ROUTINE_NAME FROM information_schema.ROUTINES
 		WHERE ROUTINE_SCHEMA = 'fence' AND LEFT(ROUTINE_NAME, 9) = 'maintain_'

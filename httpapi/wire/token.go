@@ -16,7 +16,8 @@ type Token struct {
 	EndedAt   Time             `json:"ended_at,omitzero"`
 	// SupersededBy is the token of the next grant of one of this token's resources.
 	SupersededBy lease.Token `json:"superseded_by,omitzero"`
-	// RevokedBy is the name of an API key, and Note the reason that was given.
+	// RevokedBy is the name of the API key that revoked the lease. Note is the reason that was given for the
+	// revocation.
 	RevokedBy string `json:"revoked_by,omitzero"`
 	Note      string `json:"note,omitzero"`
 	// MinHoldRemainingMS is the time left of the grant's minimum hold, in milliseconds.

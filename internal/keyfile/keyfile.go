@@ -15,7 +15,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Variable is the environment variable that names the file.
+// Variable is the environment variable that holds the path of the API key's file.
 const Variable = "HIGHWATER_API_KEY_FILE"
 
 const (
@@ -35,7 +35,7 @@ type File struct {
 	mu      sync.Mutex
 	key     string
 	readAt  time.Time     // when the last read began
-	expired bool          // Expire was called since the last read began, as after a refused key
+	expired bool          // Expire was called since the last read began, so the next call of Key reads the file
 	reading chan struct{} // nil, or closed when the read in progress ends
 }
 

@@ -14,7 +14,7 @@ export interface ClientEvent {
    * - loss: a lease has expired, or was revoked or fenced, while its callback ran.
    */
   kind: "retry" | "failover" | "late-renewal" | "loss";
-  /** For retry and failover: the URL of the endpoint. */
+  /** For retry: the URL of the endpoint that is tried next. For failover: the URL of the endpoint that responded. */
   endpoint?: string;
   /** For late-renewal and loss: the lease's resource. */
   resource?: string;

@@ -118,10 +118,10 @@ func formOrJoin(ctx context.Context, cfg Config, own member.Identity) (members m
 	if listed {
 		cfg.Logger.Info("not forming a new cluster", "reason", own.Refused,
 			"hint", "if that cluster is permanently gone, empty "+cfg.Store.Dir())
-		// This node asks to join because it has found an existing cluster. After one missed poll, that can be the very
-		// cluster that the other listed nodes have just formed with this node. So check before each request to join
-		// whether this node is already one of its first members. The cluster may need this node's vote to elect a
-		// leader, and could accept no request to join until then.
+		// This node asks to join because it has found an existing cluster. If this node has missed a poll while the
+		// other listed nodes formed a cluster, it may have found that very cluster, and already be one of its first
+		// members. So check for that before each request to join. The request alone might never succeed, because the
+		// cluster may need this node's vote to elect the leader that would handle it.
 		join := cfg.Join
 		cfg.Join = func(ctx context.Context) (string, error) {
 			first := decided(cfg, own, poll(ctx, cfg, own))

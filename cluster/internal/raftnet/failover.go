@@ -85,9 +85,10 @@ func (t *Transport) holds(e *evidence) bool {
 // collectPreVotes asks the other voters for pre-votes for as long as vacant reports that the leader is gone. It reports
 // whether this node should campaign.
 //
-// A voter grants a pre-vote only to a candidate with a better log than its own. With five voters, the second-best
-// candidate can also get a quorum, and would split the vote. So after a quorum, a candidate waits a little for each
-// reachable voter that has not granted. The best candidate thus campaigns first.
+// A voter grants a pre-vote only to a better candidate than itself: one whose log is longer, or as long and whose ID is
+// lower. With five voters, the second-best candidate can also get a quorum, and would split the vote. So after a
+// quorum, a candidate waits a little for each reachable voter that has not granted. The best candidate gets every
+// pre-vote, need not wait, and thus campaigns first.
 func (t *Transport) collectPreVotes(ctx context.Context, leader raft.ServerID, term uint64, vacant func() bool) bool {
 	voters := t.members().Voters()
 	if !voters.Has(t.id) {

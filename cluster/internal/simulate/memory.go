@@ -10,13 +10,14 @@ import (
 	"github.com/highwater/highwater/cluster/internal/task"
 )
 
-// maxWorkerMemory is in bytes. It is above the GOMEMLIMIT of workerEnv, so garbage alone does not reach it.
+// maxWorkerMemory limits the resident memory of a process that runs a simulation, in bytes. It is above the GOMEMLIMIT
+// of workerEnv, so uncollected garbage alone does not reach it.
 const maxWorkerMemory = 5 << 30
 
 var errMemory = errors.New("memory")
 
 // watchMemory calls stop if a process's resident memory exceeds limit before ctx is done. It needs Linux's /proc. The
-// worker cannot watch itself, because that would change its run.
+// process that runs a simulation cannot watch itself, because the extra activity would change the simulation's course.
 func watchMemory(ctx context.Context, pid int, limit int64, stop context.CancelCauseFunc) {
 	for task.Sleep(ctx, 200*time.Millisecond) {
 		var size, resident int64 // both in pages

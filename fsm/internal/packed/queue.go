@@ -22,7 +22,7 @@ type Queue struct {
 // QueueView reads a Queue.
 type QueueView struct {
 	// The records are in three parts, oldest first: head, the compressed chunks, and tail. Within each part, every
-	// record follows its length.
+	// record is prefixed with its length.
 	head   string
 	chunks []chunk
 	tail   []byte
@@ -45,7 +45,8 @@ func (c chunk) decompress() string {
 // Len returns the number of records.
 func (v *QueueView) Len() int { return v.count }
 
-// Freeze returns a view that later writes do not change. It copies only the list of chunks, and counts as a read.
+// Freeze returns a view that later writes do not change. It copies only the list of chunks. It does not modify q, so it
+// may run concurrently with reads.
 func (q *Queue) Freeze() QueueView {
 	v := q.QueueView
 	v.chunks = slices.Clone(v.chunks)

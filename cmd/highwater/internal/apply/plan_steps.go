@@ -11,7 +11,7 @@ import (
 type action int
 
 const (
-	// actUpdate writes the directory. Every plan begins with it.
+	// actUpdate writes the changes to the cluster's configuration directory. Every plan begins with it.
 	actUpdate action = iota
 	// actCopy copies changed files to a machine, and updates the machine's record of them. All such steps run
 	// concurrently.
@@ -46,7 +46,8 @@ type step struct {
 	reasons []string
 }
 
-// plan is what a run does. With refusals, it does nothing.
+// plan lists the steps that a run of apply will take. If refusals, the reasons not to run, is not empty, the run takes
+// no steps.
 type plan struct {
 	refusals []string
 	// checksFailed means that the plan is refused because the new files have failed their check on the machines.
@@ -58,9 +59,11 @@ type plan struct {
 	recovery *lostquorum.Plan
 	// forms means that the nodes of actStart form a new cluster.
 	forms bool
-	// revoked has the identifiers of the revoked API keys, for the machines' records.
+	// revoked has the identifiers of the revoked API keys. The run writes them into the record that apply keeps on each
+	// machine.
 	revoked []string
-	// undone has a message for each problem that keeps the machines from matching the directory even after this plan.
+	// undone has a message for each problem that this plan cannot solve, and that keeps the machines from matching the
+	// cluster's configuration directory.
 	undone []string
 	notes  []string
 }

@@ -34,9 +34,9 @@ func (k *Recovery) adviceOnLostVolume(lost string) string {
 	return advice
 }
 
-// explainWait returns a more helpful error than err, from waiting for the pods, if a pod cannot be scheduled because
-// its volume is on another node's machine. That can happen if a temporary pod binds a volume while the nodes are
-// stopped. The error advises deleting one of the two volumes, but never a volume with the new cluster's data.
+// explainWait improves err, an error from waiting for the pods, if a pod cannot be scheduled because two nodes have
+// their volumes on the same machine. That can happen if a temporary pod binds a volume while the nodes are stopped. The
+// new error advises deleting one of those two volumes, but never a volume with the new cluster's data.
 func (k *Recovery) explainWait(ctx context.Context, err error) error {
 	f := &k.facts
 	if k.list(ctx) != nil {

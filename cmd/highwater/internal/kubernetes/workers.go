@@ -16,7 +16,8 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/nodeapi"
 )
 
-// workerTimeout bounds one command in a worker pod, which may have to replay or transfer a large state.
+// workerTimeout bounds one command in a temporary pod that mounts a volume for the recovery. The command may have to
+// replay or transfer a large state.
 const workerTimeout = time.Hour
 
 var errWorkerDidNotStart = errors.New("a pod did not start")
@@ -28,21 +29,22 @@ func workerNames(workers []kubectl.Worker) (names []string) {
 	return names
 }
 
-// otherWorkers returns the names of the worker pods of other runs.
+// otherWorkers returns the names of the temporary pods that other runs of recover-kubernetes have created.
 func (k *Recovery) otherWorkers() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(k.found.Pods)), func(name string) bool {
 		return !k.found.Pods[name].Worker || slices.Contains(workerNames(k.workers), name)
 	})
 }
 
-// inWorker runs highwater in a worker pod, which mounts only the given claim, and returns the output.
+// inWorker runs highwater in a temporary pod, which mounts only the PersistentVolumeClaim claim, and returns the
+// output.
 func (k *Recovery) inWorker(ctx context.Context, claim string, input []byte, args ...string) ([]byte, error) {
 	pod, err := k.worker(ctx, claim)
 	if err != nil {
 		return nil, err
 	}
-	// Check that no other run has taken over, and do so only after creating the pod. A run that takes over later then
-	// finds the pod and deletes it, which stops this command.
+	// Check that no other run of recover-kubernetes has taken over the recovery, and do so only after creating the pod.
+	// A run that takes over after this check then finds the pod and deletes it, which stops the command in the pod.
 	if err := k.CheckLocks(ctx); err != nil {
 		return nil, err
 	}
@@ -124,7 +126,7 @@ func (k *Recovery) hasPod(n *lostquorum.Node) bool {
 	return exists
 }
 
-// deleteWorkers deletes the oldest count of this run's worker pods.
+// deleteWorkers deletes count of the temporary pods that this run has created, the oldest first.
 func (k *Recovery) deleteWorkers(ctx context.Context, count int) error {
 	err := k.deletePods(ctx, workerNames(k.workers[:count]))
 	if err == nil {
@@ -166,8 +168,8 @@ func (k *Recovery) awaitDeletion(ctx context.Context, pods []string) error {
 		pods[slices.IndexFunc(pods, remains)])
 }
 
-// awaitObjects lists the pods and claims until a condition holds, and reports whether it does. It retries a listing that
-// fails.
+// awaitObjects lists the pods and PersistentVolumeClaims until condition returns true or the recovery's wait limit
+// passes, and reports whether condition was met. It retries a listing that fails.
 func (k *Recovery) awaitObjects(ctx context.Context, condition func() bool) (bool, error) {
 	for end := time.Now().Add(k.facts.Wait); ; {
 		err := k.list(ctx)

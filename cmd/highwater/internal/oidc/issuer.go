@@ -48,10 +48,10 @@ type issuer struct {
 	lastSuccess time.Time
 	keysAsOf    time.Time // the start of the last successful fetch
 
-	// A token with an unknown key ID causes a fetch. IDs that are seen for the first time have a rate limit separate
-	// from that of repeated IDs. Otherwise, one client that keeps sending a wrong token would use up the limit, and
-	// valid tokens would be rejected after the issuer has changed its key.
-	missingKeys    []missingKey // the latest key IDs that caused a fetch, or were withdrawn
+	// The following fields limit how often a JSON Web Token with an unknown key ID can cause a fetch of the keys. New
+	// IDs and repeated IDs have separate rate limits. Otherwise, one client that keeps sending a wrong token would use
+	// up the limit, and valid tokens would be rejected after the issuer has changed its key.
+	missingKeys    []missingKey // the latest key IDs that caused a fetch, or that the issuer stopped publishing
 	demanded       time.Time    // the start of the last fetch for a key ID in missingKeys
 	demandedForNew time.Time    // the start of the last fetch for a new key ID
 }
@@ -104,7 +104,7 @@ func (v *Verifier) keepFresh(ctx context.Context, i *issuer) {
 			continue
 		}
 		changed := !bytes.Equal(keys.encoded, i.keys.Load().encoded)
-		// Saving comes first, so that a token that was accepted is also accepted after a crash.
+		// Save the keys before using them, so that a JSON Web Token that was accepted is also accepted after a crash.
 		v.store.save(i.url, keys)
 		if changed {
 			i.replaceKeys(keys)

@@ -43,7 +43,8 @@ func addTolerance(registry *prometheus.Registry, status func() cluster.Status) {
 	}, func() float64 { return float64(*wireCluster(status()).FailureTolerance) }))
 }
 
-// addKeys exports whether the loaded API keys are outdated.
+// addKeys exports a metric that says whether the node still uses its previous API keys, because reloading the auth file
+// has failed.
 func addKeys(registry *prometheus.Registry, keys *auth.Keys) {
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "highwater_old_api_keys", Help: "1 if the last auth file reload failed and the previous keys are in use.",

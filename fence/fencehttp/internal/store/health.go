@@ -23,7 +23,7 @@ const (
 	probeSize = 64 << 10
 )
 
-// health tracks whether the file can be written.
+// health tracks whether the file that stores the marks can be written.
 type health struct {
 	failure  atomic.Pointer[error] // set by a failed commit, and cleared only by a successful test write
 	probes   singleflight.Group

@@ -130,7 +130,10 @@ def _poll_until_end(transaction: Transaction) -> None:
 
 
 def report_losses(runtime: Runtime, lease: BaseLease, transactions: list[Transaction]) -> None:
-    """Report each transaction that ends without its fenced writes, now or later."""
+    """Report each of `transactions` whose fenced writes may be lost, because its connection or session was closed.
+
+    A transaction that has already ended is checked at once, and an open transaction when it ends.
+    """
     def report(transaction: Transaction) -> None:
         if loss := transaction.loss(lease.resource):
             runtime.events.report(*loss)
@@ -144,10 +147,12 @@ def report_losses(runtime: Runtime, lease: BaseLease, transactions: list[Transac
 def around_caller(name: str, holder: str, targets: Callable[[], list[object]]) -> list[Lingering]:
     """Return the leases on `name` that outlive their blocks because the caller's own transaction is still open.
 
-    Call this on the caller's thread. The caller's transaction is recognized in one of three ways. With Django, the
-    framework knows it. Otherwise `targets` returns the connections and sessions that the caller passed as `seal`. If
-    there are none, the caller must be the task or thread that held the lease, and a fenced block later checks that it
-    runs in that transaction.
+    Call this on the caller's thread. A transaction counts as the caller's by the first rule that applies:
+
+    - With Django, the framework says whether it is the current transaction.
+    - If `targets` returns connections or sessions (those passed as `seal`), the transaction must be on one of them.
+    - Otherwise the caller must be the task or thread that held the lease. A fenced block later checks that it runs in
+      that transaction.
     """
     return [each for each in list(_by_name.get((os.getpid(), name), ())) if each.encloses(holder, targets)]
 
@@ -155,8 +160,9 @@ def around_caller(name: str, holder: str, targets: Callable[[], list[object]]) -
 async def settle(name: str, runtime: Runtime, key: Hashable = None, own: Collection[Lingering] = ()) -> Lease | None:
     """Before a new hold on `name`, release or reuse the leases that earlier holds have kept for open transactions.
 
-    Release those whose transactions have ended. `own` has the leases that the caller's own transaction keeps. If one of
-    them was acquired on the terms in `key` and is still held, return it for the new hold to reuse.
+    Release the leases whose transactions have ended. `own` has the leases that the caller's own transaction keeps.
+    Return one of those for the new hold to reuse, if it is still held and was acquired with an equal `key`, which
+    describes a hold's cluster, name and pool size.
     """
     for each in list(_by_name.get((os.getpid(), name), ())):
         # Skip a lease that was removed while this loop awaited another lease's release.
@@ -174,7 +180,8 @@ async def settle(name: str, runtime: Runtime, key: Hashable = None, own: Collect
 async def end_shared(own: Collection[Lingering]) -> None:
     """Release the leases in `own` that are kept only because a test's enclosing transaction is still open.
 
-    Call this before a reservation, which cannot reuse such a lease and would be blocked by it.
+    `own` has the leases that the caller's transaction keeps after their blocks. Call this before acquiring a
+    reservation, which cannot reuse a kept lease, and would find the resource held.
     """
     for each in own:
         is_kept = each in _by_name.get((os.getpid(), each.lease.resource), ())

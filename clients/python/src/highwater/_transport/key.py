@@ -10,12 +10,12 @@ from .._errors import BadRequest
 from .._system.native import now
 from .settings import File
 
-MAX_AGE = 1.0  # how long a key is used without reading its file again
+MAX_AGE = 1.0  # the seconds for which an API key is used without reading its file again
 MAX_SIZE = 64 << 10
 
 
 class Key:
-    """A fixed key, or the last valid content of a file."""
+    """The API key that requests present: a fixed string, or the last valid content of a file."""
 
     def __init__(self, api_key: str | None, api_key_file: File | None) -> None:
         if api_key and api_key_file:
@@ -44,7 +44,7 @@ class Key:
         self._value = key[1]
 
     def current(self) -> str:
-        """Return the key, or "" for none. While the file is unreadable, empty or invalid, return the previous key."""
+        """Return the API key, or "" for none. While its file is unreadable, empty or invalid, keep the previous key."""
         read_at = self._read_at
         if self.path and (read_at is None or not 0 <= now() - read_at < MAX_AGE):
             self._read_at = now()

@@ -1,4 +1,7 @@
-"""Notices in the driver that a block has ended its transaction, where the server cannot say so afterwards."""
+"""Hooks into database drivers, to notice when a fenced block ends its own transaction.
+
+They cover the cases in which the server cannot be asked afterwards.
+"""
 
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
@@ -32,9 +35,10 @@ def _before_each_call(driver: Any, method: str, hook: Callable[..., None]) -> It
 
 @contextmanager
 def on_mysql(driver: Any, guard: Guard) -> Iterator[None]:
-    """Tell the guard of the block's commits and statements before they run.
+    """Call `guard.before_commit` and `guard.before_statement` before the fenced block's commits and statements.
 
-    After a commit, the server does not show which transaction was committed.
+    The guard object must inspect the transaction beforehand, because the server cannot say later which transaction a
+    commit has ended.
     """
     with _before_each_call(driver, "commit", lambda: complete(guard.before_commit())):
         with (_on_connector if drivers.is_connector(driver) else _on_mysqldb)(driver, guard):
@@ -43,9 +47,10 @@ def on_mysql(driver: Any, guard: Guard) -> Iterator[None]:
 
 @contextmanager
 def _on_mysqldb(driver: Any, guard: Guard) -> Iterator[None]:
-    """On mysqlclient and PyMySQL, tell the guard of each statement in the block, and refuse it after a reconnection.
+    """On mysqlclient and PyMySQL, call `guard.before_statement` before each statement of the fenced block.
 
-    Both drivers send every statement through the connection's `query` method.
+    Refuse the statement if the driver has reconnected, because the new session has no token. Both drivers send every
+    statement through the connection's `query` method, which this function wraps.
     """
     session = driver.thread_id()  # thread_id() does not query the server
 
@@ -63,9 +68,10 @@ def _on_mysqldb(driver: Any, guard: Guard) -> Iterator[None]:
 
 @contextmanager
 def _on_connector(driver: Any, guard: Guard) -> Iterator[None]:
-    """Refuse a reconnection of MariaDB's or MySQL's connector.
+    """Make MariaDB's or MySQL's connector fail instead of reconnecting, because the new session would have no token.
 
-    The connectors have no method through which every statement passes, so the session cannot be checked there.
+    Detecting a reconnection at the next statement is not possible, because these connectors have no method through
+    which every statement passes.
     """
     def refuse(*_args: object, **_kwargs: object) -> None:
         raise OutcomeUnknown(
@@ -100,9 +106,10 @@ def without_auto_reconnect(driver: Any) -> Iterator[None]:
 
 
 def on_psycopg(driver: Any, block: Block) -> AbstractContextManager[None]:
-    """Notice if the block ends its transaction on psycopg 3.
+    """On psycopg 3, notice if the fenced block commits or rolls back its own transaction.
 
-    Every operation passes through `wait`, including the operation that begins another transaction.
+    This checks the transaction's status before each call of the connection's `wait`. Every operation calls that, even a
+    new BEGIN, so the block cannot hide the end of its transaction by beginning another.
     """
     def check(*_args: object, **_kwargs: object) -> None:
         block.committed_inside |= driver.pgconn.transaction_status == _IDLE

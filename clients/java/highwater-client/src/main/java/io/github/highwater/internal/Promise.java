@@ -3,8 +3,9 @@ package io.github.highwater.internal;
 import java.util.concurrent.locks.LockSupport;
 
 /**
- * A value for the thread that created the promise, which waits in {@link Callers}. A
- * CompletableFuture would not do: waiting for one in a ForkJoinPool can run unrelated tasks.
+ * A value that one thread supplies to the thread that created the promise. The creating thread
+ * waits for the value through {@link Callers}. A CompletableFuture would not do: waiting for one in
+ * a ForkJoinPool can run unrelated tasks.
  */
 public final class Promise<T> {
   private final Thread owner = Thread.currentThread();

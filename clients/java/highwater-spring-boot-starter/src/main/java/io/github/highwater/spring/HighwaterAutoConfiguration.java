@@ -18,8 +18,8 @@ import org.springframework.core.env.Environment;
  * Provides a {@link Client} and a {@link LeaseTemplate}, fences the databases, and adds metrics and
  * a health indicator if their libraries are present.
  *
- * <p>The client sends its events to every {@link ClientListener} bean. An application's own {@code
- * Client} bean, such as a test client, replaces it.
+ * <p>The provided client sends its events to every {@link ClientListener} bean. It is not created
+ * if the application has its own {@code Client} bean, such as a test client.
  */
 @AutoConfiguration
 @EnableConfigurationProperties(HighwaterProperties.class)

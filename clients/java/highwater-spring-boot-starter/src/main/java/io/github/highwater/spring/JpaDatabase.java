@@ -38,8 +38,9 @@ final class JpaDatabase extends GuardedDatabase {
   }
 
   /**
-   * Also finds the connection that Hibernate keeps with open-in-view, from a request's first query
-   * to its end.
+   * Returns the connection that Spring keeps for this thread, or else the one that Hibernate's
+   * session holds. With open-in-view, the session holds a connection from a web request's first
+   * query to its end.
    */
   @Override
   Optional<Connection> heldConnection() {
@@ -84,8 +85,8 @@ final class JpaDatabase extends GuardedDatabase {
   }
 
   /**
-   * Runs the action after the flush with which the commit begins. A failure of the flush leaves no
-   * doubt about the outcome.
+   * Runs the action just before COMMIT is sent, after Hibernate has flushed its pending changes. A
+   * failed flush thus does not count as a sent commit, whose outcome could be unknown.
    */
   @Override
   void whenCommitIsSent(Runnable action) {
@@ -110,7 +111,8 @@ final class JpaDatabase extends GuardedDatabase {
   }
 
   /**
-   * Refuses a lease if the session has entities. Clearing or refreshing the entities instead would
+   * Refuses to start work under a lease if the Hibernate session has entities, because they were
+   * loaded before the seal and may be outdated. Clearing or refreshing the entities instead would
    * drop the application's pending changes.
    */
   @Override

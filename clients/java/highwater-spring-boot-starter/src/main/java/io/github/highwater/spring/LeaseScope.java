@@ -24,8 +24,9 @@ public final class LeaseScope {
   }
 
   /**
-   * Binds a lease to this thread, and returns the new scope. The {@link Suspension}, which may be
-   * null, ends when this thread unbinds the scope.
+   * Binds a lease to this thread, and returns the new scope. {@code suspension}, which may be null,
+   * hides the thread's earlier connections and persistence contexts. It ends when this thread
+   * unbinds the scope.
    */
   static LeaseScope open(Lease lease, Suspension suspension) {
     LeaseScope scope = new LeaseScope(lease, suspension);

@@ -11,9 +11,10 @@ import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /**
- * A Spring transaction whose manager presents tokens under a lease, from its start until its last
- * callback has returned. If it has presented tokens, this class checks them before the commit and
- * reports the outcome.
+ * Tracks a transaction of a Spring transaction manager that presents tokens whenever its thread has
+ * a lease. The tracking lasts from the transaction's start until its last callback has returned. If
+ * the transaction has presented tokens, this class checks them before the commit and reports the
+ * outcome.
  */
 @SuppressWarnings("ReferenceEquality") // transactions and resources are compared by identity
 final class ManagedTransaction implements TransactionSynchronization {
@@ -116,8 +117,8 @@ final class ManagedTransaction implements TransactionSynchronization {
   }
 
   /**
-   * Stops watching the connection for the work's commits, because the next commit is the manager's
-   * own.
+   * Stops watching the connection for commits by the application's code, because the next commit
+   * comes from the transaction manager.
    */
   @Override
   public void beforeCompletion() {
