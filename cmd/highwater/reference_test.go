@@ -140,7 +140,7 @@ func flagList(flags []*kong.Flag) (list string) {
 			note = " (default `" + flag.Default + "`)"
 		}
 		if len(flag.Envs) == 0 {
-			note = strings.Replace(note+" (no variable)", ") (", "; ", 1)
+			note = strings.Replace(note+" (no environment variable)", ") (", "; ", 1)
 		}
 		name := flag.Name
 		if flag.Tag.Negatable != "" {
