@@ -205,6 +205,8 @@ func (s *Set) wait(ctx context.Context, g *gate, timeout <-chan time.Time) error
 			g.abort()
 			s.limits.Reached(limitAbort, "aborted requests that blocked a larger token", "resource", g.resource)
 		}
+	} else if next <= 0 {
+		return nil // the quarantine has ended while admit saved the mark, so no event is left to wait for
 	}
 	return s.sleep(ctx, g, next, timeout, g.quarantineEnd, cause)
 }

@@ -196,3 +196,16 @@ func TestCorruptMarkIsNotTakenForZero(t *testing.T) {
 		}
 	})
 }
+
+// A quarantine can end while the larger token's mark is being saved, after admit has decided to wait.
+func TestWaitForAnEndedQuarantineReturnsAtOnce(t *testing.T) {
+	withSet(t, func(t *testing.T, s testSet) {
+		s.enter(50).Finish(false)
+		g, unlock := s.lock("a")
+		defer unlock()
+		g.quarantineEnd = time.Now()
+		if err := s.wait(t.Context(), g, time.After(time.Second)); err != nil {
+			t.Errorf("wait = %v, want nil", err)
+		}
+	})
+}
