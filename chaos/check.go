@@ -2,7 +2,7 @@ package chaos
 
 import "github.com/highwater/highwater/internal/history"
 
-// The parameters and results of a check.
+// The parameters and results of [Check], which searches a run's recorded operations for violations.
 type (
 	Least     = history.Least
 	Rules     = history.Rules

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// maxCommandOutput is how many bytes from the end of a command's output go into its record.
+// maxCommandOutput is how many bytes from the end of a fault command's output are kept in the run's history.
 const maxCommandOutput = 4 << 10
 
 // errCutShort is the error of a command that the run had to stop.

@@ -22,15 +22,15 @@ type Summary struct {
 	DurationMS int64  `json:"duration_ms"`
 	Operations int    `json:"operations"`
 	Grants     int    `json:"grants"`
-	// Handovers counts changes of holder, for each resource.
+	// Handovers counts how often a resource passed from one lease to the next, summed over all resources.
 	Handovers int `json:"handovers"`
 	// Unknown counts operations with an unknown outcome, except those that their client cancelled on purpose.
 	Unknown int `json:"unknown"`
 	// Fenced counts the stale writes that a guard rejected.
 	Fenced int `json:"fenced"`
-	// Holds counts the leases that the Go client has renewed (managed leases), and Events counts the events that streams
-	// delivered.
-	Holds  int `json:"holds,omitzero"`
+	// Holds counts the leases that the Go client renewed in the background. The output calls them managed leases.
+	Holds int `json:"holds,omitzero"`
+	// Events counts the events that event streams delivered.
 	Events int `json:"events,omitzero"`
 	// StalledMS is how long the machine itself was paused or overloaded. Lost leases are excused meanwhile.
 	StalledMS int64 `json:"stalled_ms,omitzero"`
@@ -42,9 +42,10 @@ type Summary struct {
 	// Inconclusive says why a run without violations has not shown that the cluster behaves correctly. A run has passed
 	// only if Violations and Inconclusive are both empty.
 	Inconclusive []string `json:"inconclusive,omitzero"`
-	// Warnings say what the run did not test or could not finish, and Left what it did not remove. Neither is a violation.
-	Warnings []string   `json:"warnings,omitzero"`
-	Left     []Leftover `json:"left,omitzero"`
+	// Warnings say what the run did not test or could not finish. A warning is not a violation.
+	Warnings []string `json:"warnings,omitzero"`
+	// Left lists what the run created and did not remove. A leftover is not a violation.
+	Left []Leftover `json:"left,omitzero"`
 	// Folder is set unless the run has passed. It holds this summary, the history, the logs and a timeline.
 	Folder string `json:"folder,omitzero"`
 }
@@ -64,7 +65,8 @@ type Recovery struct {
 	Inconclusive string `json:"inconclusive,omitzero"`
 }
 
-// check checks the history, and saves it with the summary.
+// check searches the run's recorded operations for violations. It saves those operations and the run's summary in the
+// run's directory.
 func (r *run) check(load Load, left []Leftover) (Summary, error) {
 	records := r.history.Records()
 	slices.SortStableFunc(records, func(a, b Record) int { return cmp.Compare(a.Return, b.Return) })

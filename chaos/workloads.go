@@ -15,7 +15,7 @@ type workload struct {
 	// run performs the workload once, and the load's clients call it repeatedly. If dedicated is set, it instead runs
 	// until ctx is done.
 	run func(*worker, context.Context)
-	// ops are the types of record that the workload must produce.
+	// ops are the kinds of operation that the workload must add to the run's history.
 	ops []Op
 	// dedicated is the number of additional clients that run only this workload.
 	dedicated int

@@ -164,7 +164,9 @@ func (s *subscription) read(body io.Reader) error {
 		name, value, _ := strings.Cut(line, ":")
 		value = strings.TrimPrefix(value, " ")
 		switch {
-		case line == "": // only a complete block counts: the last line of a broken stream may be truncated
+		// An empty line completes an event. Handle the event only now, because the last line of a broken stream may be
+		// truncated.
+		case line == "":
 			if err := s.begin(from); err != nil {
 				return err
 			}

@@ -20,8 +20,9 @@ func (c *Client) withdraw(ctx context.Context, r lease.AcquireRequest) error {
 	return c.releaseWithdrawn(ctx, got.value, err)
 }
 
-// withdrawBatched is withdraw for an acquire in a batch. Such an acquire cannot be repeated alone, so withdrawBatched
-// awaits the batch's result.
+// withdrawBatched undoes an acquire that was sent in a batch, and returns the acquire's final error. The acquire cannot
+// be repeated without its batch, so withdrawBatched awaits the batch's result, and releases the lease if it was
+// granted.
 func (c *Client) withdrawBatched(ctx context.Context, q *batcher, b *batch, one *call) error {
 	defer q.leave(b, one)
 	select {

@@ -17,9 +17,9 @@ import (
 const (
 	// keepaliveInterval is how often each node tells the leader which of its waiters still have a connected client.
 	keepaliveInterval = 500 * time.Millisecond
-	// maxMissedKeepalives is for how many keepalive intervals no node may report a waiter's client as connected, before
-	// the leader removes the waiter. The leader counts its own checks instead of elapsed time. Otherwise, a leader
-	// whose process was suspended would wake up and remove every waiter.
+	// maxMissedKeepalives is how many keepalive intervals the leader keeps a waiter whose client no node reports as
+	// connected. The leader counts its own checks instead of elapsed time. Otherwise, a leader whose process was
+	// suspended would wake up and remove every waiter.
 	maxMissedKeepalives = int(lease.WaitAgainGrace / keepaliveInterval)
 	// unreadyRounds is for how many consecutive keepalive intervals a node must be unready before it tells its waiting
 	// clients to retry on another node. That applies only to requests with an idempotency key. An ordinary election
@@ -115,8 +115,9 @@ func (p *proposer) sweepOrphans(waiting []fsm.Request) {
 // abandon removes from their queues the waiters in dead, and those of removed nodes (see isOrphan). It returns false if
 // the proposer must stop.
 //
-// If a waiter were granted first, its Abandon command would end that lease, although its node may be alive and deliver
-// it. So nothing may grant a waiter between the check that it still waits and its Abandon:
+// Each waiter is removed by an Abandon command, which also ends the waiter's lease if it has just been granted. That
+// would be unsafe, because the waiter's node may be alive after all, and pass the lease to its client. So these rules
+// prevent a grant between the check that a waiter still waits and its Abandon:
 //
 //   - The entry is alone in flight, and has no other commands.
 //   - The entry does not advance time, so no lease expires in it.

@@ -20,23 +20,24 @@ import (
 // a higher priority. That voter must have been fit to lead, without a restart, for its whole waiting period. The period
 // doubles each time that a transfer to the voter fails, or the voter leads for less than ten minutes.
 //
-// Every node tracks the waiting periods of the others, because any node may lead next. A node cannot track its own,
-// because repeated crashes would make it forget them. They are kept only in memory, so priorities need no feature
-// level.
+// Every node tracks the waiting periods of the others, because any node may lead next. A node cannot track its own
+// period, because each crash would make it forget its earlier failures. The periods are kept only in memory, so
+// priorities need no feature level.
 //
 // Before a transfer, the leader makes all nodes write to disk, because only writes reveal a slow disk. Otherwise, in an
 // idle cluster, a node with a slow disk would get leadership, notice its disk, give leadership up, and get it again
 // once its slow writes were forgotten.
 //
 // A transfer tells its target whether an operator asked for it, so that the target does not hand leadership straight
-// back. The old leader could not enforce that, because an operator usually transfers leadership in order to stop it.
+// back. The old leader cannot be relied on to remember the operator's choice, because an operator usually transfers
+// leadership in order to stop that node.
 
 const (
 	// waitingPeriod is how long a voter must be fit to lead before priorities move leadership to it. It doubles after
 	// each failed transfer to that voter, and each time that the voter leads only briefly.
 	waitingPeriod = 10 * time.Second
-	// The following times are multiples of waitingPeriod, so that tests can shorten them together.
-	maxWaitingFactor   = 360 // waitingPeriod doubles up to an hour
+	// The following factors give times as multiples of waitingPeriod, so that tests can shorten all the times together.
+	maxWaitingFactor   = 360 // a voter's waiting period stops doubling at an hour
 	stableLeaderFactor = 60  // a node that leads for ten minutes gets the shortest waiting period again
 	chosenLeaderFactor = 60  // a leader that an operator chose stays for ten minutes
 )
@@ -57,7 +58,7 @@ type preference struct {
 // voterRecord is what a node has seen of another voter.
 type voterRecord struct {
 	priority int
-	run      string    // the run ID of the voter's process
+	run      string    // the voter's run ID, which changes each time that its process starts
 	fitSince time.Time // zero while the voter is not fit to lead
 	unfit    string    // why the voter is not fit to lead
 	failures int       // consecutive times that the voter led only briefly, or a transfer to it failed

@@ -29,8 +29,8 @@ func (n *Node) Release(ctx context.Context, r lease.ReleaseRequest) error {
 	return err
 }
 
-// Revoke ends a lease on an operator's behalf and returns its token. replayed reports that the result was
-// stored under the request's idempotency key.
+// Revoke ends a lease on an operator's behalf and returns its token. replayed reports that an earlier request with the
+// same idempotency key was applied, and that this is its result.
 func (n *Node) Revoke(ctx context.Context, r lease.RevokeRequest) (_ lease.Token, replayed bool, _ error) {
 	command := fsm.Revoke{Resource: r.Resource, Token: r.Token, Reason: r.Reason, Key: r.Key, Caller: r.Caller}
 	result, err := n.writeValid(ctx, r.Check(), command)
@@ -53,7 +53,8 @@ func (n *Node) StartSequence(ctx context.Context, r lease.StartRequest) (_ lease
 	return result.Sequence, result.Created, err
 }
 
-// DeleteSequence deletes a sequence. replayed is as in Revoke.
+// DeleteSequence deletes a sequence. replayed reports that an earlier request with the same idempotency key has already
+// done so.
 func (n *Node) DeleteSequence(ctx context.Context, r lease.DeleteSequenceRequest) (replayed bool, _ error) {
 	result, err := n.writeValid(ctx, r.Check(), fsm.DeleteSequence{Sequence: r.Name, Key: r.Key, Caller: r.Caller})
 	return result.Replayed, err
@@ -73,14 +74,15 @@ func (n *Node) RenewSession(ctx context.Context, r lease.RenewSessionRequest) (l
 	return result.Session, err
 }
 
-// EndSession ends a session with its leases and waiters. replayed is as in Revoke.
+// EndSession ends a session with its leases and waiters. replayed reports that an earlier request with the same
+// idempotency key has already done so.
 func (n *Node) EndSession(ctx context.Context, r lease.EndSessionRequest) (replayed bool, _ error) {
 	result, err := n.writeValid(ctx, r.Key.Check(), fsm.EndSession{ID: r.Session, Key: r.Key, Caller: r.Caller})
 	return result.Replayed, err
 }
 
-// Batch executes operations in one log entry and returns their results in order. An invalid operation fails
-// the whole batch, with a field that starts with operations[N].
+// Batch executes operations in one log entry and returns their results in order. An invalid operation fails the whole
+// batch. The error's Field then starts with operations[N], where N is that operation's index.
 func (n *Node) Batch(ctx context.Context, r lease.BatchRequest) ([]lease.OperationResult, error) {
 	command := fsm.Batch{Key: r.Key, Caller: r.Caller}
 	if err := r.Key.Check(); err != nil {

@@ -81,9 +81,10 @@ type NodeStatus struct {
 	// LeaderPriority is the member's Config.LeaderPriority, or 0 if it has not responded.
 	LeaderPriority int
 	// HandoverWithheld says why the leader does not transfer leadership to this member, although the member has a
-	// higher LeaderPriority. HandoverWithheldUntil is when the delay ends, by the leader's clock, or zero if no end is
-	// known.
-	HandoverWithheld      string
+	// higher LeaderPriority.
+	HandoverWithheld string
+	// HandoverWithheldUntil is when the reason in HandoverWithheld stops delaying the transfer, by the leader's clock.
+	// It is zero if no end is known.
 	HandoverWithheldUntil time.Time
 }
 
@@ -102,7 +103,9 @@ func (n *Node) ClusterID() string { return n.store.Identity().ClusterID }
 func (n *Node) Status() Status {
 	info := n.machine.Info()
 	l := n.leader.current()
-	if l.self && n.store.Stalled() { // this node has stopped leading, but Raft cannot step down during a write
+	// If this node is the leader but a write to its disk has stalled, report no leader. The node has stopped acting as
+	// the leader, but Raft cannot step down until the write returns.
+	if l.self && n.store.Stalled() {
 		l = &leaderView{}
 	}
 	s := Status{
@@ -131,7 +134,8 @@ func (n *Node) Status() Status {
 	}
 	committed, withheld := n.membership.committed().Members, n.withheldBy(l)
 	for _, m := range n.members() {
-		// Report a voter only once its promotion is committed: operators rely on it to stop another node.
+		// Report a member as a voter only once its promotion is committed, because operators take a new voter as the
+		// sign that they can safely stop another node.
 		before, _ := committed.Find(m.ID)
 		promoting := before.Instance == m.Instance && !before.Voter
 		role := RoleFollower
@@ -250,8 +254,8 @@ func (n *Node) addStatus(s *peer.Status) {
 		return
 	}
 	s.Term, s.LastIndex, s.CommitIndex = r.CurrentTerm(), r.LastIndex(), r.CommitIndex()
-	// Read MayCommit before the uncommitted entries. If it is 0, this node has stepped down and commits nothing more,
-	// so the entries that are read afterwards stay uncommitted.
+	// Read MayCommit, the highest index that this node could still commit as the leader, before FirstUncommitted. If
+	// MayCommit is 0, this node does not lead, so the entries that are then found uncommitted stay uncommitted.
 	s.MayCommit = n.transport.MayCommit()
 	s.WouldDiscard, s.FirstUncommitted = n.transport.WouldDiscard(), n.transport.FirstUncommitted()
 	if l.self {
@@ -437,7 +441,8 @@ func (n *Node) brokenLinks(nodes []NodeStatus) (links []Link) {
 	return links
 }
 
-// dnsWarning reports a member that responds only at a remembered address, or returns "".
+// dnsWarning returns a warning if the lookup of a member's host name fails, so that this node reaches the member only
+// at its last known IP address. Otherwise it returns "".
 func (n *Node) dnsWarning() string {
 	for _, m := range n.members().Without(n.cfg.NodeID) {
 		if _, responds := n.peers.Recent(m); responds {

@@ -6,9 +6,9 @@ import "github.com/highwater/highwater/lease"
 type Mode string
 
 const (
-	// Enforce rejects the write.
+	// Enforce rejects a write that fails the guard's check.
 	Enforce Mode = "enforce"
-	// Report lets the write pass and counts it; the status of the guard has the counts.
+	// Report allows a write that fails the guard's check, and counts it. The guard's status shows the counts.
 	Report Mode = "report"
 )
 

@@ -35,8 +35,8 @@ const (
 	maxRetention = 64 << 20
 )
 
-// retention returns how many bytes the history may take. The events may take as many again. Both drop old records
-// instead of refusing new ones, because a release must always succeed.
+// retention returns how many bytes the history of ended leases may take. The stored events have a separate limit of the
+// same size. Both drop old records instead of refusing new ones, because a release must always succeed.
 func (s *State) retention() int64 {
 	if s.budget == 0 {
 		return math.MaxInt64
@@ -71,7 +71,8 @@ func withinShare[N int | int64](owner string, own, total, limit N) bool {
 	return own/9 < limit-total || own < limit/1000
 }
 
-// checkMemory refuses new state to an owner that has used its share of the budget.
+// checkMemory returns an error if owner, an API key, has used its share of the memory budget, and so may add nothing to
+// the state.
 func (s *State) checkMemory(owner string) *lease.Error {
 	if s.budget == 0 || withinShare(owner, s.usage.of(owner).Bytes, s.size(), s.capacity()) {
 		return nil
@@ -84,8 +85,8 @@ func (s *State) checkMemory(owner string) *lease.Error {
 	return err
 }
 
-// checkKeyLimits refuses a new idempotency key to an owner that has reached a limit on keys, stored responses
-// or memory.
+// checkKeyLimits refuses a new idempotency key if owner, an API key, has reached a limit on idempotency keys, stored
+// responses or memory.
 func (s *State) checkKeyLimits(owner string) *lease.Error {
 	own, total := s.usage.of(owner), s.usage.total
 	if s.level < LevelTenants {
@@ -107,7 +108,8 @@ func (s *State) checkKeyLimits(owner string) *lease.Error {
 	return err
 }
 
-// checkQuota refuses an owner that would have more than quota of a kind. A zero quota is unlimited.
+// checkQuota returns an error if wanted, the number of items that the API key owner would have, exceeds quota. kind
+// names the items in the error, such as "leases". A zero quota is unlimited.
 func (s *State) checkQuota(owner, kind string, wanted, quota int) *lease.Error {
 	if s.level < LevelTenants || quota == 0 || wanted <= quota {
 		return nil

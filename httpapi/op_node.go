@@ -43,8 +43,9 @@ type PauseRecorder interface {
 	// NoteRefusedStart is called for each request to start a sequence that was refused because of the pause.
 	NoteRefusedStart(name string)
 	GetPause() lease.Pause
-	// CheckResume returns why the node must stay paused, or nil. It is called before Resume. A request with
-	// accept_overflow overrides the error, unless GetPause lists a refused start of a sequence; see [lease.Pause].
+	// CheckResume returns why the node must stay paused, or nil. It is called before Resume. If the request to resume
+	// has accept_overflow, which accepts an incomplete list of refused sequences, this error is ignored. The node then
+	// stays paused only if GetPause lists a refused start of a sequence; see [lease.Pause].
 	CheckResume() error
 }
 
@@ -53,8 +54,9 @@ var getPause = operation[none, wire.Pause]{
 		pause, err := callMethod(func(a PauseRecorder, _ context.Context, _ none) (lease.Pause, error) {
 			return a.GetPause(), nil
 		})(q, none{})
-		// Listening tells the caller how long to wait for applications to retry refused starts of sequences. Without
-		// API keys no start is refused, so there is nothing to wait for.
+		// pause.Listening is how long the caller should wait for applications to retry starting their sequences, so
+		// that the paused node can refuse and list those requests. A node without API keys refuses no start, so there
+		// is nothing to wait for.
 		if q.api.keys == nil {
 			pause.Listening = 0
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 // A program whose HTTP proxy is http://fence:TOKEN@HOST:PORT sends the token as a password in credentialsHeader. The
-// user can also name the token's lease.
+// user name in that URL can also carry the name of the token's lease.
 const credentialsHeader = "Proxy-Authorization"
 
 // proxyCredentials returns a request's credentials, if they are meant for this proxy.
@@ -26,7 +26,8 @@ func proxyCredentials(r *http.Request) (user, password string, found bool) {
 	return "", "", false
 }
 
-// checkNamedLease rejects a token whose credentials name a different lease from the lease that the request needs.
+// checkNamedLease rejects a request if the user name in its proxy credentials names a lease other than t.Resource, the
+// lease that the request needs.
 func checkNamedLease(r *http.Request, t fence.Token) error {
 	user, _, _ := proxyCredentials(r)
 	held, named, err := proxyuser.Resource(user)

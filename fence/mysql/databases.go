@@ -154,8 +154,8 @@ func (u markUsers) checkReset(marks []fence.NamedMark) error {
 	return nil
 }
 
-// mayOverlap reports whether two expressions are the same, or begin with literals of which one is a prefix of
-// the other.
+// mayOverlap reports whether two resource expressions may yield the same resource name. It assumes so if they are the
+// same, or if both begin with a string literal and one literal is a prefix of the other.
 func mayOverlap(a, b string) bool {
 	x, y := leadingLiteral(a), leadingLiteral(b)
 	if x == "" || y == "" {

@@ -294,7 +294,9 @@ func installable(ctx context.Context, tx *sql.Tx) error {
 		return err
 	}
 	if !slices.Contains(there, "fence_settings") && missing(ctx, tx) != ErrNotInstalled {
-		return nil // allow the repair of a guard that has lost some of its tables
+		// fence_settings is gone, but other objects of the guard remain. Allow the installation, which repairs the
+		// guard.
+		return nil
 	}
 	var have int
 	if err := tx.QueryRowContext(ctx, "SELECT coalesce(max(version), 0) FROM fence_settings").Scan(&have); err != nil {

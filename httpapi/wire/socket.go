@@ -13,8 +13,8 @@ import (
 // private to Highwater's clients. A change to it needs a new SocketProtocol.
 const (
 	// SocketPath is where a client opens a WebSocket. The client sends HEAD first, because a proxy that refuses an
-	// upgrade may also close the connection. A node responds to HEAD with SocketProtocol if it would accept the
-	// WebSocket, and supports the close code SocketToHTTP.
+	// upgrade may also close the connection. If the node's response to HEAD names SocketProtocol, the node would accept
+	// the WebSocket, and it also supports the close code SocketToHTTP.
 	SocketPath = "/v1/socket"
 	// SocketProtocol is the WebSocket's subprotocol.
 	SocketProtocol = "highwater.1"

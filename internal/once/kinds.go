@@ -22,7 +22,8 @@ type Description struct {
 
 var recordName = regexp.MustCompile(`^(.+)/\.done/([^/]+)$`)
 
-// Describe reports whether a lease is a record, and describes it. The console's records.js has the same rules.
+// Describe reports whether a lease is a record, which stores a fact such as a job's success instead of protecting work.
+// If so, it also returns the record's description. The console's records.js has the same rules.
 func Describe(resource string, metadata []byte) (Description, bool) {
 	if !strings.Contains(resource, "/.") {
 		return Description{}, false

@@ -54,9 +54,9 @@ type host struct {
 	running   *lookup        // nil if no lookup is running
 }
 
-// detour temporarily moves unresponsive addresses to the end of a pool's dialing order, so that a burst of connections
-// does not wait for the same address. It expires soon, because meanwhile two pools lead to one node, and a failover
-// from one to the other gains nothing.
+// detour temporarily moves unresponsive addresses to the end of one connection pool's dialing order, so that a burst of
+// connections does not wait for the same address. Each pool normally dials a different address. During a detour, two
+// pools reach the same node, and a failover between them gains nothing, so a detour expires soon.
 type detour struct {
 	demoted []string // the addresses to try last, because a later address connected before them
 	ends    time.Time
@@ -161,8 +161,8 @@ func (d *Dialer) resolve(ctx context.Context, name string, slot int) ([]string, 
 	if h.addresses == nil {
 		return nil, cmp.Or[error](err, &net.DNSError{Err: "no addresses", Name: name})
 	}
-	// Try the address at index slot first, and then the others in descending order. A failover uses the next higher
-	// index, so falling back to that address would make both attempts reach the same node.
+	// Try the address at index slot first, and then the others in descending order, wrapping around. That puts slot+1
+	// last. A request that fails over dials slot+1, and should not reach the same node as this connection.
 	next := slot%len(h.addresses) + 1
 	addresses := slices.Concat(h.addresses[next:], h.addresses[:next])
 	slices.Reverse(addresses)

@@ -39,9 +39,9 @@ export class AddressBook {
   }
 
   /**
-   * Returns a socket's lookup function, which lists a name's addresses beginning with the address at index `slot`. A
-   * failover uses the next higher index. The other addresses therefore follow in descending order, so that this
-   * connection and the failover do not fall back to the same node.
+   * Returns a socket's lookup function. It lists a name's address at index `slot` first, and then the others in
+   * descending order, wrapping around. That puts `slot + 1` last. A request that fails over connects to `slot + 1`, and
+   * should not reach the same node as this connection.
    */
   lookup(slot: number): Lookup {
     return (name, options, callback) => void this.current(name).then(({ addresses = [], error }) => {

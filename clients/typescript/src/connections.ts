@@ -34,7 +34,10 @@ export class Attempt {
     this.abandon?.();
   }
 
-  /** Sets the function that abandons the request in its current state. The network calls this. */
+  /**
+   * Sets the function that `close` calls to abandon the request. The `Network` that sends the request sets a function
+   * that suits the request's current state.
+   */
   onClose(abandon: () => void): void {
     this.abandon = abandon;
     if (this.closed) abandon();

@@ -27,8 +27,9 @@ export async function ensure(send: Send, name: string, above: number): Promise<v
 }
 
 /**
- * Starts the sequence at `start`, or at the lowest start that the cluster allows if that is higher. For a sequence that
- * was deleted, or frozen before its first value, only a refusal reveals the lowest start.
+ * Starts the sequence at `start`, or at the lowest start that the cluster allows if that is higher. It tries `start`
+ * first. If the sequence was deleted, or frozen before its first value, the lowest start cannot be read beforehand: the
+ * cluster reports it only when it refuses a lower start.
  */
 async function startAtLeast(send: Send, name: string, start: number): Promise<void> {
   try {

@@ -13,7 +13,7 @@ import { isConflict, MysqlGuard } from "./mysql.js";
  */
 export class BeginAgain extends Error {}
 
-/** The statements of one transaction. */
+/** The SQL steps that fence one transaction, which an ORM begins and ends. */
 export interface Statements {
   /** Presents the tokens. Rejects with BeginAgain if a new transaction can succeed. */
   open(): Promise<void>;

@@ -9,11 +9,15 @@ import (
 	"github.com/highwater/highwater/cluster/internal/task"
 )
 
-// Nonvoters and removed nodes get only committed entries, because an uncommitted entry could block all elections. A
-// node that has no vote in its own configuration never campaigns (v1.7.3, runFollower), yet refuses candidates with a
-// shorter log. A candidate may still count that node as a voter, if it lacks the node's removal, or has a promotion
-// that a later leader lost. If the candidates need its vote, nobody is elected. Committed entries are harmless, because
-// a voter in every quorum has them too.
+// Nonvoters and removed nodes get only committed entries, because an uncommitted entry could block all elections:
+//
+//   - A node that has no vote in its own configuration never campaigns (v1.7.3, runFollower). Yet it refuses its vote
+//     to a candidate whose log is shorter than its own.
+//   - A candidate may still count that node as a voter. The candidate's log may lack the node's removal, or have a
+//     promotion of the node that a later leader lost.
+//   - If that node has the longest log, and every candidate needs its vote, nobody is elected.
+//
+// Committed entries are harmless, because every quorum has a voter that has them too.
 
 // withhold delays a request to a nonvoter or a removed node until its entries are committed.
 func (t *Transport) withhold(id raft.ServerID, req *raft.AppendEntriesRequest) error {

@@ -132,7 +132,7 @@ func (f *boltFile) children(page boltPage, at uint64) (ids []uint64, err error) 
 	return ids, err
 }
 
-// claimFreelist records the freelist's own pages and the pages that it lists as used.
+// claimFreelist marks as claimed both the pages that store the freelist and the free pages that it lists.
 func (f *boltFile) claimFreelist(id uint64) error {
 	page, at, err := f.claimPage(id)
 	count := uint64(page.Count)

@@ -1,3 +1,4 @@
 package storage
 
-import _ "github.com/highwater/highwater/cluster/internal/storage/stdlog" // undoes what raft-wal does to package log
+// Importing raft-wal changes the settings of Go's standard logger. This import restores them.
+import _ "github.com/highwater/highwater/cluster/internal/storage/stdlog"

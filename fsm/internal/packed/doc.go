@@ -4,7 +4,8 @@
 // Stored bytes are never overwritten. A string that a container returns stays valid, but keeps a few KiB of its
 // neighbours in memory: clone it before storing it.
 //
-// A container allows one writer or many readers. A frozen view can be read concurrently with the writer.
+// A container allows one writer or many readers. Its method Freeze returns an unchanging view, which can be read
+// concurrently with the writer.
 package packed
 
 import "unsafe"

@@ -20,7 +20,8 @@ async function endedError(what, resource, token) {
   return Object.assign(new Error(`The ${what} with token ${token} has already ended${now}`), { final: true });
 }
 
-// sendRevocation ends a lease, a record or a minimum hold. The parameter what names the kind, for an error's message.
+// sendRevocation revokes the lease with the given token, or ends its minimum hold. The parameter what names the kind of
+// target, such as 'lease', for an error's message.
 async function sendRevocation(what, resource, token, reason) {
   try {
     await send(item('leases', resource, { force: true, token, ...(reason && { reason }) }), { method: 'DELETE' });

@@ -16,7 +16,7 @@ export function notify(text, holds) {
     if (notice.isConnected && holds()) return;
     notice.remove();
     clearInterval(check);
-  }, 2 * second); // long enough for the page to reload the data that the action has changed
+  }, 2 * second); // this interval lets the page reload the data that the action has changed, before holds is called
 }
 
 // dismiss closes the dialog and clears the notices. It returns an abort signal for the requests that prepare the next

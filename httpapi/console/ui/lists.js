@@ -60,8 +60,9 @@ export function list(field, id, { keep, one } = {}) {
 // byteOrder returns a text that sorts as the node sorts the name.
 const byteOrder = (name) => String.fromCharCode(...utf8(name));
 
-// search fills a page from each prefix or single name in turn. A request examines a limited number of items, so a page
-// may take several requests. A long search is refreshed less often.
+// search fills one page of a list from each element of parts in turn. An element is a prefix of names, or a single
+// name. The node examines a limited number of items per request, so a page may take several requests. The more requests
+// it takes, the less often the page is refreshed.
 async function search({ route, fields, field, id, keep, one, section, signal }, parts) {
   const query = new URLSearchParams(fields), progress = section.querySelector('.progress'), items = [];
   let requests = 0, stale = false;

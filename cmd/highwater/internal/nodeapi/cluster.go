@@ -1,4 +1,5 @@
-// Package nodeapi asks all nodes of a cluster, and waits for their state to change, for highwater apply and the recoveries.
+// Package nodeapi queries the status of all nodes of a cluster, and waits for that status to change. highwater apply
+// and the recovery commands use it.
 package nodeapi
 
 import (
@@ -20,14 +21,14 @@ const PollInterval = 250 * time.Millisecond
 // Endpoint is where the API reaches a node.
 type Endpoint struct{ ID, URL string }
 
-// Cluster asks the nodes' APIs. Its State is the result of the last survey, which is one request to each node for its view
-// of the cluster.
+// Cluster sends requests to the HTTP APIs of a cluster's nodes. Its State is the result of the last survey, which is
+// one request to each node for its view of the cluster.
 type Cluster struct {
 	State
 	API    API
 	Nodes  []Endpoint
 	Access setup.Access
-	Errors map[string]error // why each node gave no view, by node ID
+	Errors map[string]error // the error of each node whose request failed in the last Survey, by node ID
 }
 
 // AddKey adds an API key to try after the others.

@@ -84,7 +84,9 @@ func startNode(ctx context.Context, config cluster.Config, api apiConfig) (*Node
 	api.Metrics.MustRegister(opened)
 	addTolerance(api.Metrics, opened.Status)
 	n := &Node{cluster: opened, logger: config.Logger, failed: make(chan error, 1), stopping: make(chan struct{})}
-	if api.Keys != nil { // create the verifier only now, when the data directory that it uses is locked
+	// Create the verifier of workload identity tokens only now, because it uses the data directory, which opening the
+	// node has locked.
+	if api.Keys != nil {
 		n.tokens = oidc.New(oidc.Config{
 			Dir: config.DataDir, Fetcher: api.Issuers, Now: config.Now, Logger: config.Logger,
 		})

@@ -8,7 +8,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// FrozenSequences is the part of a result that names the sequences that need a start.
+// FrozenSequences is the part of a command's output that lists the frozen sequences, whose next value an operator must
+// set.
 type FrozenSequences struct {
 	Frozen []string `json:"frozen_sequences,omitempty"`
 	// Failure is why Frozen may be incomplete.

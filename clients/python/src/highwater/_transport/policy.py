@@ -33,7 +33,7 @@ KEY_GRACE = 10.0
 Kind = Literal["read", "write", "wait", "renewal", "release"]
 
 Outcome = Literal[
-    "decided",  # a final refusal, such as lease-held, that covers earlier attempts too
+    "decided",  # a refusal, such as lease-held, that is the outcome of the whole call, earlier attempts included
     "rejected",  # a refusal that a retry would not change, such as a bad request
     "denied",  # a 403: the API key lacks a permission, so a retry is useless
     "key-unknown",  # a 401 from one node; another node may know the API key
@@ -94,7 +94,7 @@ class Schedule:
         self.waiters = 0  # how many of the client's acquires are waiting at the cluster; failover.py keeps this current
         self.due = now  # when the next attempt starts, or math.inf
         self.ended_in_doubt = False  # whether an attempt that has ended may have been applied
-        self.refused = False  # whether the call ends with its latest failure, whatever its open attempts return
+        self.refused = False  # whether the call fails now with its latest error, without awaiting its open attempts
         self._health = health
         self._kind = kind
         self._timeout = timeout
@@ -196,8 +196,9 @@ class Schedule:
         delay = min(max(HEDGE_DELAY, (now - self._since) / 2), LONG_HEDGE_DELAY, self._share(8))
         if self._reached_majority():
             delay = min(LONG_HEDGE_DELAY, self._share(3))
-        # A renewal or a waiting acquire uses the latency of a lasting slowdown instead of the recent peak, so that one
-        # slow response does not delay its failover.
+        # The delay grows with the measured latency, which is normally the recent peak of the response time. A renewal
+        # or a waiting acquire uses `sustained` instead, which rises only if responses stay slow. One slow response then
+        # does not delay its failover.
         latency = self._health.sustained if self._kind in ("renewal", "wait") else self._health.latency
         if self._newest.number == 1 and self._kind not in ("read", "wait") and self._health.recheck(now):
             latency = 0

@@ -51,8 +51,8 @@ def suspended(connection: Any, forget_marks: bool = False) -> Iterator[None]:
         with connection.execute_wrapper(watch):
             yield
     except BaseException:
-        # On MySQL, restore the guard explicitly after an error. The suspension is a session variable there, which the
-        # rollback to a savepoint does not reset.
+        # On MySQL, turn the guard back on explicitly after an error. A session variable suspends the guard there, and
+        # the rollback to a savepoint does not reset that variable.
         if connection.vendor == "mysql" and not connection.needs_rollback:
             suspension.end()
         raise

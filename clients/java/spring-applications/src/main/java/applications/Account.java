@@ -11,7 +11,7 @@ import jakarta.persistence.JoinColumn;
 import jakarta.persistence.Table;
 import java.util.List;
 
-/** An account without a version, which owns a collection of values. */
+/** An account entity without a {@code @Version} column, which owns a collection of tags. */
 @Entity
 @EntityListeners(EarlyUsers.Listener.class)
 @Table(name = "accounts")

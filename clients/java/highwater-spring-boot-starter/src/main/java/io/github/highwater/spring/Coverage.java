@@ -154,9 +154,9 @@ final class Coverage {
     if (managersAreFenced) {
       cover(name);
     } else if (isSelected(name) && !jpaStartsInBackground) {
-      // Start recording which entities are loaded, for the check against outdated entities. It must
-      // begin now, because other beans can load an entity during startup and save it under a lease
-      // later.
+      // Start the check that refuses to save an outdated entity under a lease. The check must see
+      // each entity being loaded, so it starts now: other beans can load an entity during startup,
+      // and save it under a lease later.
       database.filter(found -> found.obstacle(settings).isEmpty()).ifPresent(this::checkEntities);
     }
   }
@@ -165,7 +165,10 @@ final class Coverage {
     jpaStartsInBackground = true;
   }
 
-  /** Creates and fences the transaction managers. This does not connect to a database. */
+  /**
+   * Creates the transaction managers, and makes them present tokens in transactions under a lease.
+   * This does not connect to a database.
+   */
   void fenceManagers() {
     if (!isEnabled()) {
       return;
@@ -198,7 +201,8 @@ final class Coverage {
 
   /**
    * Makes the transaction managers present tokens, and also finds the data sources and persistence
-   * units that have no manager. This holds no lock while Spring creates beans.
+   * units that have no manager. This can make Spring create beans, and holds no Java monitor while
+   * Spring does so.
    */
   void complete() {
     if (complete || !isEnabled()) {

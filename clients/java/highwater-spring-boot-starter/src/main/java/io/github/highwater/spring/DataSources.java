@@ -6,7 +6,7 @@ import javax.sql.DataSource;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 
-/** Looks through data sources that wrap others. */
+/** Finds the data sources behind a data source that wraps others. */
 final class DataSources {
   private DataSources() {}
 

@@ -84,8 +84,8 @@ final class GuardCheck implements SmartInitializingSingleton {
 
   /**
    * Connects to a data source at startup, to find out whether leases must seal it before their work
-   * starts. Otherwise the first lease would have to. This has a time limit, because the pool may
-   * wait for its server forever.
+   * starts. Otherwise that question would be left to the first lease. The attempt has a time limit,
+   * because the connection pool may wait for its server forever.
    */
   private static void inspect(DataSourceBean bean) {
     try {

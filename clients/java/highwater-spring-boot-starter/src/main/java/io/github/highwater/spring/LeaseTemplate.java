@@ -24,11 +24,11 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * In a callback after a commit or a rollback, the work does not see the finished transaction.
  *
  * <p>Any bean can depend on the template. During startup, its methods also throw {@link
- * IllegalStateException} if a transaction manager is waiting for the caller's bean, so that it
- * cannot be fenced yet.
+ * IllegalStateException} if a transaction manager cannot be created yet because it depends on the
+ * calling bean.
  *
- * <p>Calls can be nested outside transactions, which then present all of the tokens. The template
- * is thread-safe.
+ * <p>Calls can be nested, but not inside a transaction. A transaction in a nested call presents the
+ * tokens of all enclosing calls too. The template is thread-safe.
  */
 public final class LeaseTemplate {
   private final Client client;
@@ -95,16 +95,18 @@ public final class LeaseTemplate {
   /**
    * Acquires a lease, seals, and binds the lease to this thread. This is for adapters that lock and
    * unlock in separate calls. The caller must {@linkplain LeaseScope#unbind unbind} the scope and
-   * release its lease. The scope also ends with the web request or the transaction's callbacks in
-   * which it was opened, because the thread then does unrelated work.
+   * release its lease. If this is called in a web request, or in a transaction's callback, the
+   * scope is also unbound when that request or transaction ends, because the thread then does
+   * unrelated work.
    *
    * @return nothing if the resource is still taken after the wait
    */
   public Optional<LeaseScope> tryOpen(String name, HoldOptions options) {
     var seal = Seal.prepare(name, coverage);
     if (seal.suspends() && TransactionSynchronizationManager.isSynchronizationActive()) {
-      // Refuse, because the scope would suspend Spring's transaction synchronizations, and Spring
-      // would fail if the scope were still open when it next used them.
+      // Refuse if the scope would have to suspend Spring's active transaction synchronizations. The
+      // caller decides when the scope ends, and Spring would fail if it needed the synchronizations
+      // before then.
       throw new IllegalStateException(
           "cannot lock "
               + name

@@ -123,9 +123,9 @@ public final class Health {
   }
 
   /**
-   * Reports whether the next call should ignore the high latency, and try another endpoint early.
-   * That shows whether only the preferred endpoint is slow. During a slowdown, this is true once
-   * per MEMORY.
+   * Reports whether the next call should try a second endpoint after the normal delay, instead of
+   * the longer delay that a high measured latency causes. That shows whether only the preferred
+   * endpoint is slow. During a slowdown, this is true once every {@link #MEMORY} milliseconds.
    */
   boolean recheck(double now) {
     boolean due = now - slowSince >= MEMORY;
