@@ -15,8 +15,8 @@ const (
 	// leader. A program that makes fewer sends no probes.
 	searchAfter = 4
 
-	// The pause between searches for the same leader doubles, because the leader may be unreachable, or behind a
-	// balancer.
+	// The bounds of the pause between two searches of the endpoints for the same leader. The pause doubles each time,
+	// because the searches may never succeed: the leader may be unreachable, or behind a load balancer.
 	minSearchPause = time.Second
 	maxSearchPause = time.Minute
 )
@@ -24,13 +24,14 @@ const (
 // leaderSearch limits how often a client looks for the leader among its endpoints.
 type leaderSearch struct {
 	mu        sync.Mutex
-	forwarded int    // forwarded writes since the last search
+	forwarded int    // writes that followers have forwarded since the last search for the leader
 	leader    string // the node that the last search looked for
 	began     time.Time
 	pause     time.Duration
 }
 
-// due counts a write that was forwarded to leader, and reports whether to search now.
+// due counts a write that a follower has forwarded to the node named leader. It reports whether the client should now
+// search its endpoints for that node.
 func (s *leaderSearch) due(leader string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -46,8 +47,9 @@ func (s *leaderSearch) due(leader string) bool {
 	return true
 }
 
-// followLeader reads the response to a write. If a follower sent it, the other routes are probed in the
-// background, so that no call waits for a leader that the client cannot reach.
+// followLeader tries to make later calls go straight to the leader, if the headers of a write's response show that a
+// follower forwarded the write. It looks for the leader on the other routes in the background, so that no call is
+// delayed if the client cannot reach the leader.
 func (c *Client) followLeader(ctx context.Context, from *route, response http.Header) {
 	leader := response.Get("Highwater-Leader")
 	if leader == "" || leader == response.Get("Highwater-Node") || c.config.OneAttempt {

@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// transferTimeout bounds TransferLeadership. The target may die and leave the cluster without a leader.
+	// transferTimeout bounds TransferLeadership, which could otherwise wait long for a new leader if the target node
+	// dies during the transfer.
 	transferTimeout = 3 * time.Second
 	// transferTries is how many attempts a leadership transfer gets. On a busy machine, a single attempt can time out.
 	transferTries = 3
@@ -72,8 +73,9 @@ func (n *memberLayer) moveLeader(ctx context.Context, target string, by initiato
 	return err
 }
 
-// transferTarget returns the named member if it can lead or, without a name, the best voter that responds. It asks
-// them now, because writes pause during an attempt and the last poll may predate a crash.
+// transferTarget returns the member that should become leader: the named member if it can lead or, without a name, the
+// first of n.successors that responds. It asks the candidates for their status now, because the last periodic health
+// poll may predate a crash, and a transfer to a dead node would pause writes for nothing.
 func (n *memberLayer) transferTarget(ctx context.Context, name string) (member.Member, error) {
 	if name == "" {
 		for _, m := range n.successors() {
@@ -101,8 +103,8 @@ func (n *memberLayer) transferTarget(ctx context.Context, name string) (member.M
 	return to, nil
 }
 
-// handOver makes one attempt to transfer leadership, unless the leader or the term has changed since l. It pauses the
-// proposer for at most two election timeouts: one for the target to catch up, and one for its election.
+// handOver makes one attempt to transfer leadership, unless the current leader or term differs from that in l. It stops
+// new log entries for at most two election timeouts: one for the target to catch up, and one for its election.
 func (n *memberLayer) handOver(ctx context.Context, l *leaderView, to member.Member, by initiator) error {
 	n.transfers.Add(1)
 	paused := n.appending.Acquire(ctx)
@@ -163,7 +165,8 @@ func (n *memberLayer) successors() member.List {
 	return voters
 }
 
-// successor returns the best other voter, and whether the last poll found it healthy.
+// successor returns the voter that n.successors ranks first as the next leader, and whether the last periodic health
+// poll found that voter healthy.
 func (n *memberLayer) successor() (member.Member, bool) {
 	voters := n.successors()
 	if len(voters) == 0 {

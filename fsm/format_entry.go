@@ -2,7 +2,7 @@ package fsm
 
 import "fmt"
 
-// Every entry begins with its version and its kind. Numbers are never reused.
+// Every log entry begins with its format version and its kind. The number of a version or a kind is never reused.
 const (
 	entryVersion = 2 // for version 1, see format_v1.go
 
@@ -23,8 +23,8 @@ type entry struct {
 // AppendEntry encodes a log entry. The commands are already encoded, so that forwarded ones need no second encoding.
 // Each must come from AppendCommand or have passed DecodeCommand.
 //
-// now is authority time and wall is the leader's wall clock, both in ms. An impossible now panics, because in the log
-// it would stop every node.
+// now is authority time and wall is the leader's wall clock, both in ms. AppendEntry panics if now is negative or above
+// maxTime, because such an entry in the log would stop every node.
 func AppendEntry(dst []byte, term uint64, now, wall int64, commands ...[]byte) []byte {
 	if now < 0 || now > maxTime {
 		panic(fmt.Sprintf("fsm: authority time %d ms is not from 0 to %d", now, int64(maxTime)))

@@ -7,8 +7,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// A pool has no record. Its slots are ordinary resources, and its waiters share one queue. A waiter with limit N is
-// in line for slots 0 to N-1, and takes the lowest vacant one for which no other waiter arrived earlier.
+// The state stores no object for a pool itself. A pool's slots are ordinary resources, and its waiters share one queue.
+// A waiter with limit N is in line for slots 0 to N-1, and takes the lowest vacant slot for which no other waiter
+// arrived earlier.
 
 // awaitedLimit returns the highest limit of a pool's waiters, or zero.
 func (s *State) awaitedLimit(pool string) (limit int) {

@@ -23,7 +23,8 @@ func (q *request) authenticate() (err error) {
 	return err
 }
 
-// findKey returns the key for the API key or token in the Authorization header, and the token's subject.
+// findKey authenticates the API key or identity token (a JSON Web Token) in the Authorization header. It returns the
+// matching entry of the auth file and, for an identity token, the token's subject.
 func findKey(keys *auth.Keys, r *http.Request) (_ *auth.Key, subject string, _ error) {
 	header := r.Header["Authorization"]
 	if len(header) != 1 {

@@ -9,8 +9,8 @@ import (
 type operation[Req, Res any] struct {
 	// query lists the query parameters that the route accepts.
 	query []string
-	// streamsBody means that the function call reads the body of a POST itself. Otherwise the body of a POST or PUT is
-	// read before the function parse runs, and other methods must not have a body.
+	// streamsBody means that operation.call reads the body of a POST itself. Otherwise the body of a POST or PUT is
+	// read before operation.parse runs, and other methods must not have a body.
 	streamsBody bool
 	// parse validates the request. It must not keep a reference to the body. If it is nil, Req is zero.
 	parse func(*request) (Req, error)

@@ -11,7 +11,7 @@ type SessionID [16]byte
 
 func (id SessionID) String() string { return hex.EncodeToString(id[:]) }
 
-// ParseSessionID parses the text form of a session ID. Errors name field.
+// ParseSessionID parses s, the text form of a session ID. field is the name by which an error refers to the value.
 func ParseSessionID(field, s string) (SessionID, error) {
 	var id SessionID
 	if len(s) == 2*len(id) {

@@ -62,8 +62,8 @@ func openSQLite(ctx context.Context, file string) (*database, error) {
 	return &database{DB: db, inTx: inTx, close: db.Close}, nil
 }
 
-// openPostgres creates the table and installs the guard. It refuses a database that is in use, because closing the
-// result removes the table and the guard again.
+// openPostgres creates the invoices table and installs the guard. It refuses a database that already has such a table
+// or a guard, because closing the result removes both.
 func openPostgres(ctx context.Context, url string) (_ *database, err error) {
 	conn, err := pgx.Connect(ctx, url)
 	if err != nil {

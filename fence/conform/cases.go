@@ -20,7 +20,7 @@ const (
 	caseEqualToken        = 6  // The same token is accepted again.
 	caseLateOnOtherPath   = 7  // A mark raised through one write path rejects a stale token on all the others.
 	caseNoToken           = 8  // A write without a token is rejected.
-	caseRestart           = 9  // Marks and values survive --restart.
+	caseRestart           = 9  // Marks and values survive a restart of the store.
 	caseSeal              = 11 // A seal raises the mark without changing the value.
 	caseOtherResource     = 12 // The token of another resource is rejected.
 	caseDeletion          = 15 // Deleting needs the current token.
@@ -35,14 +35,14 @@ const (
 	caseLateDuringWrite   = 27 // A write with a stale token does not pass while the successor's write is open.
 	caseAbortedWrite      = 28 // After a successor aborts its write, the older token is rejected only if the mark rose.
 	caseRace              = 30 // If two holders write at the same moment, the newer value remains.
-	caseLostUpdate        = 38 // A seal prevents a lost update, which occurs without one (not shown with --authority).
+	caseLostUpdate        = 38 // A seal prevents a lost update. Without a seal, only a proxy with --authority does.
 	caseIndependence      = 56 // One resource's mark does not affect another's.
-	caseColumns           = 57 // With --columns, only updates of unlisted columns need no token.
-	caseInsert            = 58 // --allow-insert exempts only resources that have no mark yet.
+	caseColumns           = 57 // With --columns, an update needs a token unless it changes only unlisted columns.
+	caseInsert            = 58 // With --allow-insert, an insert needs a token only if its resource has a mark.
 	caseMaintenance       = 59 // A maintenance transaction needs no token, keeps the mark, and is logged.
 	caseEviction          = 60 // A stalled holder is evicted, and its successor commits.
 	casePruning           = 61 // After a prune, live leases are accepted and a late holder is rejected.
-	caseOperations        = 62 // With --operations, only the unlisted operations need no token.
+	caseOperations        = 62 // With --operations, a write needs a token only if its kind, such as update, is listed.
 	caseEndedLease        = 63 // A proxy with --authority rejects an ended lease whose token is above the mark.
 )
 
@@ -79,7 +79,8 @@ func (r *run) races() {
 			Expected: "B's value, and B's mark", Seen: "the same", OK: true}
 		for n := 0; n < races && result.OK; n++ {
 			resource := r.Resource
-			// On scratch data, use a new resource for each race, so that the writers also race to create its mark.
+			// Unless the run uses the user's real data (r.Owners), take a new resource for each race, so that the
+			// writers also race to create its mark.
 			if !r.Owners {
 				resource += fmt.Sprintf("/race-%d", n+1)
 			}
@@ -116,8 +117,8 @@ func (r *run) races() {
 // invalidTokens presents numbers outside the range of tokens.
 func (r *run) invalidTokens() {
 	numbers := []int64{0, -1}
-	// Try numbers that are too large only on scratch data. A faulty guard would store such a number as the mark, and so
-	// lock the user's resource permanently.
+	// Do not try numbers that are too large on the user's real data (r.Owners). A faulty guard would store such a
+	// number as the mark, and so lock the user's resource permanently.
 	if !r.Owners {
 		numbers = append(numbers, int64(lease.MaxToken)+1, 1<<53, 1<<53+1, 1<<63-1)
 	}
@@ -162,8 +163,9 @@ func (r *run) names() {
 	r.expectWrite(caseQuotedName, r.mainPath(), "a write to a name with quotes", quoted)
 }
 
-// comparisons presents pairs of tokens that a guard misorders unless it compares 64-bit integers. The authority has
-// not issued them, so each pair has a resource of its own.
+// comparisons presents pairs of tokens that a guard misorders unless it compares 64-bit integers. The tokens are
+// invented, not issued by the cluster. Each pair therefore has a resource of its own, whose mark affects no other
+// check.
 func (r *run) comparisons() {
 	for i, c := range []struct {
 		as           string

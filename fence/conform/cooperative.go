@@ -7,11 +7,12 @@ import (
 	"github.com/highwater/highwater/fence"
 )
 
-// checksRows reports whether the guard should reject a write to the scratch data that lacks the token of its resource.
-// It is false for a SQL database whose only guard is cooperative.
+// checksRows reports whether the guard should reject a write to the run's test data that lacks the token of its
+// resource. It is false for a SQL database whose only guard is cooperative.
 //
-// It infers from the enforcement level whether the database also has guarded tables. With the level "not enforced" that
-// inference can be wrong, which does no harm: that level fails the run anyway.
+// A database with a cooperative guard can also have guarded tables. checksRows assumes that it has none if the
+// enforcement level is "cooperative" or "not enforced". For "not enforced" that can be wrong, which does no harm: that
+// level fails the run anyway.
 func (r *run) checksRows() bool {
 	hasGuardedTables := r.report.Level != fence.LevelCooperative && r.report.Level != fence.LevelNone
 	return !r.report.Cooperative || hasGuardedTables

@@ -38,7 +38,7 @@ const (
 
 var adminRoutes = map[string]struct {
 	method string
-	action string // what the route does to marks, if it needs the admin key
+	action string // what the route does to marks, such as "raising"; empty if the route needs no admin key
 	serve  func(*Proxy, http.ResponseWriter, *http.Request) (any, error)
 }{
 	sealPath:    {http.MethodPost, "", (*Proxy).serveSeal},
@@ -72,8 +72,8 @@ type resetBody struct {
 // markList is the response that lists or lowers marks.
 type markList struct {
 	Marks []fence.NamedMark `json:"marks"`
-	// Busy names the resource whose mark a reset could not lower, because a request with that token is in flight. The
-	// reset stops at that resource.
+	// Busy names the resource whose mark a reset could not lower, because a request is in flight whose token is at
+	// least the new mark. The reset stops at that resource.
 	Busy string `json:"busy,omitzero"`
 }
 

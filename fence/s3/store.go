@@ -141,8 +141,12 @@ func (s *Store) Mark(ctx context.Context, resource string) (fence.Mark, error) {
 	return effectiveMark(guard, p, resource), nil
 }
 
-// effectiveMark returns the mark that applies to a resource: the highest of the mark in its pointer p, the minimum
-// mark, and the token that a new holder has announced for it. guard is the content of fence.json.
+// effectiveMark returns the mark that applies to a resource. p is the resource's own mark object, and guard is the
+// content of fence.json. The result is the highest of:
+//
+//   - the mark in p;
+//   - the minimum mark;
+//   - the token that a new holder has recorded in fence.json (Announced), after it lost a race to replace p.
 func effectiveMark(guard, p pointer, resource string) fence.Mark {
 	if floor := max(guard.Number, guard.Announced[resource]); p.Number < floor {
 		return fence.Mark{Number: floor}

@@ -261,7 +261,7 @@ export class Client {
     return (await this.nextRange(sequence, 1, options)).first;
   }
 
-  /** Returns `count` consecutive values of a sequence, from 1 to 100,000. No other call gets any of them. */
+  /** Returns `count` consecutive values of a sequence, which no other call gets. `count` is from 1 to 100,000. */
   async nextRange(
     sequence: string, count: number, options: RequestOptions = {},
   ): Promise<{
@@ -276,10 +276,11 @@ export class Client {
   }
 
   /**
-   * Makes a sequence's next value exceed `above`. It starts a sequence that is missing or frozen, and never changes a
-   * live sequence. Many processes can call it at once.
+   * Makes a sequence's next value exceed `above`. It starts a sequence that is missing or frozen, and never changes any
+   * other sequence. Many processes can call it at once.
    *
-   * @throws `HighwaterError` with the code `sequence-exists` if a live sequence would next issue `above` or less.
+   * @throws `HighwaterError` with the code `sequence-exists` if the sequence exists, is not frozen, and would next
+   * issue `above` or less.
    */
   async ensureSequence(name: string, options: SequenceOptions): Promise<void> {
     validate.options(options, ["above", "signal"]);

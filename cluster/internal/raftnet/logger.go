@@ -18,7 +18,7 @@ func Logger(ctx context.Context, l hclog.Logger) hclog.Logger { return logger{l,
 type logger struct {
 	hclog.Logger
 	ctx    context.Context
-	logged *sync.Map // maps each message and subject to when it was last logged
+	logged *sync.Map // when each message was last logged, by its text and first argument (usually a member)
 }
 
 func (l logger) Info(msg string, args ...any) { l.Debug(msg, args...) }

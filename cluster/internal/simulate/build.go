@@ -12,8 +12,8 @@ import (
 	"github.com/highwater/highwater/internal/plant"
 )
 
-// build compiles the test binary that runs simulations into dir. If -without is set, the binary includes the deliberate
-// bugs that this flag can select.
+// build compiles the simulation's test binary, and writes it to dir. The flag -without selects a deliberate bug, to
+// test that the simulation finds it. If that flag is set, the binary includes all bugs that it can select.
 //
 // The binary normally gets a Go runtime that is patched to be deterministic (seededRuntime). If the patches do not fit
 // the toolchain, build fails for -replay and -twice. In other modes it uses the ordinary runtime, and unseeded says

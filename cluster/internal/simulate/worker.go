@@ -21,9 +21,9 @@ import (
 // stackTime is how long a hung worker has to print its stacks.
 const stackTime = 10 * time.Second
 
-// workerEnv takes precedence over the caller's environment, which must not change a run. One thread is also fastest,
-// because simulated time advances only when all goroutines are blocked. Only a run that is out of control reaches the
-// memory limit, at which garbage collection begins.
+// workerEnv overrides the caller's environment in the process that runs a simulation, so that the caller's settings
+// cannot change a run. GOMAXPROCS=1 is also the fastest setting, because simulated time advances only when all
+// goroutines are blocked. Garbage collection is off below GOMEMLIMIT, which only a run that is out of control reaches.
 var workerEnv = []string{"GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=4GiB", "GODEBUG=", "GOTRACEBACK=all", "TMPDIR=."}
 
 // result is a completed run.

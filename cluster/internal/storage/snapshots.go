@@ -19,9 +19,10 @@ import (
 
 // Snapshots is Raft's file snapshot store, with control over what Raft installs.
 //
-// A leader can send a snapshot that the follower's log already covers. Raft would install it, moving the
-// state machine back and deleting acknowledged entries. The Raft paper keeps the log instead (figure 13, step
-// 6). Create makes that check, because Raft calls it on the goroutine that appends.
+// A leader can send a snapshot whose entries the follower's log already has. Raft would install it, moving the state
+// machine back and deleting acknowledged entries. The Raft paper keeps the log instead (figure 13, step 6), so Create
+// refuses such a snapshot. The check is in Create because Raft calls that method on the goroutine that appends to the
+// log.
 type Snapshots struct {
 	*raft.FileSnapshotStore
 	store *Store
@@ -98,11 +99,12 @@ func removePartial(dir string) error {
 	return err
 }
 
-// Install calls install, which passes a received snapshot to Raft, waits for the response, and reports whether that is
-// an error. It fails without calling install while the node is taking a snapshot.
+// Install installs a received snapshot by calling install. That function must pass the snapshot to Raft, wait for
+// Raft's response, and report whether the response is an error. While the node is taking a snapshot of its own, Install
+// fails without calling install.
 //
-// Raft keeps a snapshot that it has stored but could not install. The node would take it for part of its state, and
-// acknowledge the leader's next copy without installing it. So Install deletes it.
+// Install deletes a snapshot that Raft has stored but could not install. Raft would keep that snapshot, and the node
+// would take it for part of its state, and acknowledge the leader's next copy without installing the copy.
 func (s *Snapshots) Install(index, term uint64, install func() (failed bool)) (Installation, error) {
 	if !s.Exclusive.TryLock() {
 		s.refused.Notify()

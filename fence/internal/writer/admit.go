@@ -7,7 +7,8 @@ import (
 	"github.com/highwater/highwater/fence"
 )
 
-// WithToken calls write with the token that ctx carries for a resource, and passes its error through fence.Check.
+// WithToken calls write with the token that ctx carries for a resource. It passes write's error through fence.Check,
+// which cancels the token's context if the guard has rejected the token.
 func WithToken(ctx context.Context, resource string, write func(fence.Token) error) error {
 	t, err := TokenFor(ctx, resource)
 	if err != nil {

@@ -21,7 +21,8 @@ const filters = {
   events: ['prefix'],
 };
 
-// The tabs whose prefix selects resources. Sequences have a separate namespace.
+// The tabs whose search field "prefix" filters resource names, so that switching between them keeps the prefix. The tab
+// of sequences is not among them, because sequences have a separate namespace.
 const resourceTabs = ['leases', 'events'];
 
 function currentTab() {

@@ -46,8 +46,8 @@ function explain({ resource, state, token, ended_token, restored, taken }) {
   return [];
 }
 
-// readDetails is like readResource. If the resource is free, and its name is that of the lease which records a job's
-// successful run, it adds the resource's latest grant as the field last.
+// readDetails is like readResource, with one addition for a free resource that is named like the record of a job's run.
+// For such a resource, body.last is its latest grant.
 export async function readDetails(resource, signal) {
   const { body, stale } = await readResource(resource, signal);
   if (body.state !== free || !recordOf(body)) return { body, stale };
@@ -98,8 +98,9 @@ export function showToken({ token, resources, restored, ...fields }, section) {
   ]);
 }
 
-// readHistory returns a loader for a resource's past grants, and for the successful runs of the job with that name. If
-// the resource's lease only stores a fact, the loader adds the result of recordOf as the field record.
+// readHistory returns a loader for a resource's past grants, and for the successful runs of the job with that name.
+// Some leases protect no work, but record a fact such as a successful run. For such a lease, the loader also sets
+// body.record to the description that recordOf returns.
 export const readHistory = (resource, loadRuns) => async (path, signal) => {
   const history = await read(path, signal), recorded = await loadRuns(path, signal);
   const record = resource.includes('/.') && recordOf((await readLease(resource, signal)).body);

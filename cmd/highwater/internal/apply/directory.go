@@ -22,19 +22,21 @@ import (
 	"github.com/highwater/highwater/internal/hint"
 )
 
-// directory is the cluster's directory, and the update that a run has planned for it.
+// directory is the cluster's directory, which highwater init wrote and which holds each node's settings. It includes
+// the update that a run has planned for those files.
 type directory struct {
 	path    string
 	nodes   map[string]setup.Files // each node's files before the update, by node ID
 	update  *setup.Update
 	record  directoryRecord
 	lineage lostquorum.Lineage
-	stored  setup.Files // the JSON files of the fields record and lineage, as on disk; nil before the first run
+	stored  setup.Files // the files that store d.record and d.lineage, as on disk; nil before the first run
 	// changed means that the run has written to the directory.
 	changed bool
 }
 
-// readDirectory reads the cluster's directory, and plans its update. It writes nothing.
+// readDirectory reads r.Dir, the directory with each node's settings, and plans the update of those files. It writes
+// nothing.
 func readDirectory(r Request) (*directory, error) {
 	d := &directory{path: r.Dir, stored: setup.Files{}, lineage: lostquorum.Lineage{Version: versioned.Version}}
 	var err error
@@ -142,11 +144,11 @@ func (d *directory) checkDropped(ctx context.Context, c *nodeapi.Cluster, remove
 	return err
 }
 
-// withoutRemoved returns the nodes' views of the cluster as if the nodes in removed had already left. It changes a view
-// only if at least three healthy voters stay in HIGHWATER_INITIAL_CLUSTER.
+// withoutRemoved returns what each node reports about the cluster (its view), as if the nodes in removed had already
+// left. It changes a view only if at least three healthy voters stay in HIGHWATER_INITIAL_CLUSTER.
 //
-// The check for a split brain needs a majority of the members to stay. By not counting the removed nodes, one run can
-// remove the old half of a cluster once the new half serves.
+// This lets one run remove the old half of a cluster once the new half serves. The check for a split brain requires
+// that a majority of the members stay, so it would refuse that run if it counted the removed nodes as members.
 func withoutRemoved(views []survey.View, removed []string, lists func(id, clusterAddr string) bool) []survey.View {
 	views = slices.Clone(views)
 	for i, v := range views {

@@ -12,11 +12,12 @@ import (
 // isTooOld reports whether v is older than [version.Oldest]. It reports false for "", which is an unknown version.
 func isTooOld(v string) bool { return v != "" && version.TooOld(v) }
 
-// whyTooOld returns why a machine cannot use the binary that its next start would have, or "".
+// whyTooOld returns a refusal if the binary that a machine would run at its next start is older than [version.Oldest].
+// Otherwise it returns "".
 func (f *facts) whyTooOld(m *machine) string {
 	switch {
-	// Report nothing if the version is recent enough, or if the check has failed. After a failed upload,
-	// m.check.version is not the version of the package.
+	// Report nothing if the version is recent enough. Also report nothing if checking the new files on the machine has
+	// failed: after a failed upload, m.check.version is not the version that --package would install.
 	case !isTooOld(m.check.version), m.check.failure != "":
 		return ""
 	case f.Package != "":
@@ -45,7 +46,8 @@ func (f *facts) runningTooOld() map[string]string {
 // before [version.Oldest], because the two would not work together.
 func (p *planner) refuseMixedReleases() {
 	old := p.runningTooOld()
-	// Ignore old processes on the nodes of actStart steps. Those steps run together, and stop all such processes first.
+	// Ignore old processes on the nodes that the plan starts as stopped members or as a new cluster (actStart). Those
+	// steps run together, and first stop any old process on their nodes.
 	for _, s := range p.with(actStart) {
 		delete(old, s.id)
 	}

@@ -12,7 +12,8 @@ const (
 	machineRecordFile   = ".applied"
 )
 
-// directoryRecord is what apply remembers about its earlier runs. It is kept in the cluster's directory.
+// directoryRecord is what apply remembers about its earlier runs. It is kept in the operator's directory of the nodes'
+// settings (--dir).
 type directoryRecord struct {
 	Version int `json:"version"`
 	// Revisions are the IDs of the runs that have changed a machine from this directory. An ID is saved here before it
@@ -34,7 +35,8 @@ type machineRecord struct {
 	Version  int       `json:"version"`
 	Revision string    `json:"revision"`
 	Files    checksums `json:"files"`
-	// Revoked are the API keys that some machine once had, as apiKeys identifies them.
+	// Revoked are the API keys that some machine once had, and that the auth file no longer lists. Each is stored as
+	// the identifier that the function apiKeys gives it.
 	Revoked []string `json:"revoked"`
 	// New means that the node has never served. Its lack of data is then no loss, and if it does not run, that is not
 	// because someone has stopped it on purpose.

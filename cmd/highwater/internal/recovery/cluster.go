@@ -16,10 +16,11 @@ import (
 // survivorStartTimeout is how long finish-recovery --resume waits for a node that has just been started.
 const survivorStartTimeout = time.Minute
 
-// The pauses between two requests that wait for a leader, or for the nodes to poll each other.
 const (
+	// leaderInterval is the pause between two requests while waiting for a leader.
 	leaderInterval = 200 * time.Millisecond
-	pollInterval   = 100 * time.Millisecond
+	// pollInterval is the pause between two requests while waiting for the nodes to refresh each other's status.
+	pollInterval = 100 * time.Millisecond
 )
 
 // Cluster is the cluster that is being recovered.
@@ -27,13 +28,15 @@ type Cluster struct {
 	survey.Endpoints
 	// Note shows a message to the operator.
 	Note func(format string, args ...any)
-	// AcceptOverflow resumes the nodes even if one could not record every request to start a sequence that it refused
-	// during the pause.
+	// AcceptOverflow resumes the nodes even if a node's list of refused sequences has overflowed. A paused node refuses
+	// requests to start a sequence, and lists their names so that the operator can start those sequences before
+	// resuming.
 	AcceptOverflow bool
 }
 
-// AwaitLeader asks the endpoints again until one serves or rejects the API key, for at most survivorStartTimeout, and
-// returns the latest views. The caller's next request reports any error.
+// AwaitLeader polls the endpoints until one of them is serving requests, or one of them rejects the API key. It waits
+// for at most survivorStartTimeout, and returns what each endpoint last reported. It returns no error, because the
+// caller's next request reports any.
 func (r Cluster) AwaitLeader(ctx context.Context, views []survey.View) []survey.View {
 	decides := func(v survey.View) bool {
 		return v.Serves() || errors.Is(v.Err, &lease.Error{Code: lease.CodeUnauthenticated})

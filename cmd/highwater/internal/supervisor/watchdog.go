@@ -103,8 +103,8 @@ func (w *watchdog) start(ownGroup bool) (err error) {
 	return nil
 }
 
-// leaveGroup moves this process to a new process group. A short-lived child creates the group, because a group's leader
-// cannot call setsid.
+// leaveGroup moves this process to a new process group. A short-lived child creates the group, so that this process is
+// not its leader: the watchdog calls setsid later, which fails for a group's leader.
 func leaveGroup() error {
 	leader := watchdogCommand(noOrders)
 	leader.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

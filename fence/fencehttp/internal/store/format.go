@@ -25,11 +25,11 @@ const (
 	// stopKey exists after an orderly stop. It holds the Unix time of the stop in milliseconds, and the proxy's rules.
 	// Releases before v0.13.0 do not write it.
 	stopKey = "stopped"
-	// runningKey exists while the service may be running a forwarded request. It holds the proxy's rules, and a Unix
-	// time in milliseconds. Until that time, the service may also be running requests that an earlier proxy forwarded
-	// under different rules. Releases before v0.14.0 do not write it.
+	// runningKey exists while the service behind the proxy may be running a forwarded request. Its string is the
+	// proxy's rules. Its number is a Unix time in milliseconds, until which the service may also be running requests
+	// that an earlier proxy forwarded under different rules. Releases before v0.14.0 do not write runningKey.
 	runningKey  = "running"
-	resetPrefix = "reset/" // begins the key of each reset's record, which ends in a counter
+	resetPrefix = "reset/" // followed by a counter, the key of the record of one reset (a lowering of marks)
 )
 
 func put(b *bolt.Bucket, name string, number int64, text string) error {
@@ -47,7 +47,7 @@ func get(b *bolt.Bucket, name string) (number int64, text string, err error) {
 	return 0, "", nil
 }
 
-// each visits the numbers of a bucket, and stops at a corrupt record.
+// each calls visit with the key and the stored number of each record in a bucket. It fails at the first corrupt record.
 func each(b *bolt.Bucket, visit func(name string, number int64)) error {
 	return b.ForEach(func(key, record []byte) error {
 		number, _, err := decodeRecord(key, record)

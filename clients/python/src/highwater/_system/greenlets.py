@@ -13,7 +13,7 @@ _SEMAPHORES = {"gevent": "gevent.lock", "eventlet": "eventlet.semaphore"}
 
 
 def library() -> str | None:
-    """Return the library that has patched the standard library, if any."""
+    """Return "gevent" or "eventlet" if that library has monkey-patched the socket module, or else None."""
     name = socket.socket.__module__.partition(".")[0]
     return name if name in _SEMAPHORES else None
 

@@ -59,8 +59,8 @@ def is_explicit(target: Any, sealing: bool = False) -> bool:
         return True
     if isinstance(target, Session):
         # The origin AUTOBEGIN proves that the session began the transaction by itself. The origin BEGIN does not prove
-        # that the application will end it, because begin_nested() on an idle session also gives BEGIN. This function
-        # refuses such a session.
+        # that the application will end the transaction, because begin_nested() on an idle session also gives BEGIN. So
+        # any origin other than AUTOBEGIN leads to the Refusal below.
         if transaction.origin is orm.SessionTransactionOrigin.AUTOBEGIN:
             return False
     elif lender := _lender(target):

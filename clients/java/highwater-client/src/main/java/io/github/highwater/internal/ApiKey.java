@@ -6,7 +6,8 @@ import java.io.IOException;
 import java.nio.file.Path;
 
 /**
- * The API key or token that requests present: a fixed value, or the last valid content of a file.
+ * The API key or identity token (a JSON Web Token) that authenticates requests: a fixed value, or
+ * the last valid content of a file.
  */
 public final class ApiKey {
   private static final double MAX_AGE_MS = 1000;

@@ -10,9 +10,10 @@ import java.util.function.Consumer;
 
 /** Sends requests to real nodes, and has the state that their calls share. */
 public final class Cluster implements Sender {
-  private static final int PLACES = 32; // the most concurrent calls of one kind
-  // The limit on concurrent calls of one kind while the cluster is slow. It is higher, because a
-  // slow disk commits many writes in the same time as a few.
+  // The most concurrent calls in a Lane: among ordinary calls, or among withdrawals of acquires.
+  private static final int PLACES = 32;
+  // Replaces PLACES while several writes in succession have had slow responses (Health.sustained).
+  // It is higher, because a slow disk commits many writes in the same time as a few.
   private static final int PLACES_WHILE_SLOW = 128;
 
   final Context context;
@@ -41,8 +42,9 @@ public final class Cluster implements Sender {
   @Override
   public <T> Runnable send(Request<T> request, double timeoutMs, Consumer<Result<T>> done) {
     // Choose the Lane that limits how many calls of this kind are in progress. Renewals and
-    // releases need no limit, because batching keeps them few. Withdrawing an acquire means
-    // repeating it, which cannot be batched, so withdrawals have a limit of their own.
+    // releases need no limit, because batching keeps them few. A RELEASE with an idempotency key is
+    // a withdrawal, which undoes an acquire that may have been applied. It resends that acquire,
+    // and cannot be batched, so withdrawals have a limit of their own.
     Lane lane =
         switch (request.kind()) {
           case RENEWAL -> unpaced;

@@ -33,10 +33,11 @@ public final class Claim {
 
   private final Dialect dialect;
   private final List<Lease> leases;
-  // Whether the work ended the transaction itself and continued without the tokens. The call then
-  // reports an unknown outcome, even if the commit succeeds.
+  // Whether the application's code ended the transaction itself and continued without the tokens.
+  // afterCommit and afterRollback then report an unknown outcome.
   private boolean endedEarly;
-  // Whether part of the work may be committed, so that a failure does not imply a rollback.
+  // Whether some of the application's writes may already be committed, so that a failure does not
+  // imply that all were rolled back.
   private boolean split;
   // Whether beforeCommit has checked that the transaction is still open. On MySQL the check
   // releases a savepoint, and so works only once.
@@ -138,9 +139,9 @@ public final class Claim {
   }
 
   /**
-   * Records that part of the work may be committed, because the server cannot be asked once the
-   * session has ended. Each later failure that this object reports is an {@link
-   * OutcomeUnknownException}.
+   * Records that some of the application's writes may already be committed. The caller must report
+   * such a commit, because the database cannot be asked about it once the session has ended. Each
+   * later failure that this object reports is an {@link OutcomeUnknownException}.
    */
   public void markPartlyCommitted() {
     split = true;
@@ -148,9 +149,11 @@ public final class Claim {
 
   /**
    * Presents the tokens again if an inner transaction on the same connection, or MySQL's DDL, has
-   * ended the transaction that presented them. The leases must have been sealed. Part of the work
-   * may then be committed, so each later failure that this object reports is an {@link
-   * OutcomeUnknownException}. This method never throws: {@link #beforeCommit} reports its failure.
+   * ended the transaction that presented them. In that case some writes may already be committed,
+   * so each later failure that this object reports is an {@link OutcomeUnknownException}.
+   *
+   * <p>The leases must have been sealed. This method never throws: if it fails, {@link
+   * #beforeCommit} reports the failure.
    */
   public void afterInnerTransaction() {
     try {
@@ -161,9 +164,9 @@ public final class Claim {
       dialect.rememberTransaction();
     } catch (SQLException | HighwaterException e) {
       if (split && renewalError == null) {
-        // If part of the work may be committed, keep the error for beforeCommit to report as an
-        // unknown outcome. If nothing can be committed yet, the error means that the session has
-        // failed, which beforeCommit finds out by itself.
+        // If some writes may already be committed, keep this exception for beforeCommit to report
+        // as an unknown outcome. Otherwise it can be dropped: it means that the database session
+        // has failed, which beforeCommit finds out by itself.
         renewalError = e;
       }
     }
@@ -176,8 +179,8 @@ public final class Claim {
    * @throws LeaseLostException if a lease has ended
    * @throws UncheckedSqlException if a failed statement has aborted the transaction, or a guarded
    *     table has lost its triggers
-   * @throws OutcomeUnknownException if the work ended the transaction, and the rest cannot be
-   *     fenced
+   * @throws OutcomeUnknownException if the application's code ended the transaction itself, and its
+   *     later statements cannot be fenced
    */
   public void beforeCommit() {
     if (renewalError != null) {
@@ -218,16 +221,17 @@ public final class Claim {
   }
 
   /**
-   * Checks the tokens again in the transaction that is open after the work has ended the fenced
-   * one. The guard's locks ended with the fenced transaction, so a newer holder may have taken over
-   * since, and the rest of the work must then not commit.
+   * Handles application code that has ended the fenced transaction itself, and continued in a new
+   * transaction. Checks the tokens in the new transaction. The guard's locks ended with the fenced
+   * transaction, so a newer holder may have taken over since, and the new transaction must then not
+   * commit.
    */
   private void fenceRemainder() {
     try {
       enter();
-      // Withdraw the tokens again but keep the guard's locks, so that the guard rejects an ORM's
-      // final flush. The fenced transaction may have been rolled back by a deadlock that the work
-      // ignored, and the flush would then save only a part of the work.
+      // Withdraw the tokens that were just checked, but keep the guard's locks, so that the guard
+      // rejects an ORM's final flush. The application may have ignored a deadlock that rolled back
+      // its earlier writes, and the flush would then save only the later writes.
       dialect.leave();
       leases.forEach(Lease::check);
     } catch (SQLException | HighwaterException e) {
@@ -238,12 +242,12 @@ public final class Claim {
   }
 
   /**
-   * Throws after a successful commit if the work had itself ended the fenced transaction, and so
-   * was not atomic. This is reported only after the commit, because refusing the commit would do
-   * more harm. On MySQL, for example, a TRUNCATE would stay committed while the inserts after it
-   * were rolled back.
+   * Throws after a successful commit if the application's code had itself ended the fenced
+   * transaction, so that its writes were not atomic. This is reported only after the commit,
+   * because refusing the commit would do more harm. On MySQL, for example, a TRUNCATE would stay
+   * committed while the inserts after it were rolled back.
    *
-   * @throws OutcomeUnknownException if the work had itself ended the transaction
+   * @throws OutcomeUnknownException if the application's code had itself ended the transaction
    */
   public void afterCommit() {
     if (endedEarly) {
@@ -252,12 +256,13 @@ public final class Claim {
   }
 
   /**
-   * Throws after a rollback if the caller's error would wrongly suggest that nothing was saved.
-   * That is the case if part of the work may be committed, and the tokens or a lease were lost.
-   * Otherwise the work's own error stands, as it would without fencing.
+   * Throws after a rollback if the error that caused the rollback would wrongly suggest that
+   * nothing was saved. That is the case if some writes may have been committed earlier, and then a
+   * lease was lost or the application continued without the tokens. Otherwise this method returns,
+   * and the caller reports its own error, as it would without fencing.
    *
-   * @throws OutcomeUnknownException if the tokens or a lease were lost, and part of the work may be
-   *     committed
+   * @throws OutcomeUnknownException if some writes may be committed, and a lease was lost or the
+   *     application continued without the tokens
    */
   public void afterRollback() {
     if (endedEarly || renewalError != null) {
@@ -273,8 +278,8 @@ public final class Claim {
   }
 
   /**
-   * Finds out whether the work had ended its fenced transaction before it failed with the error, in
-   * which case part of it may be committed. The caller must roll back afterwards.
+   * Finds out whether the application's code had ended the fenced transaction before it threw the
+   * given error. If so, some of its writes may be committed. The caller must roll back afterwards.
    */
   void examineFailure(RuntimeException error) throws SQLException {
     if (!split && !checked) {
@@ -283,8 +288,10 @@ public final class Claim {
   }
 
   /**
-   * If part of the work may be committed, replaces an error that means a rollback. The work's own
-   * exception keeps its type, because the application may catch it.
+   * Returns the exception to throw for an error. If some writes may already be committed, a {@link
+   * HighwaterException}, which would imply a rollback, becomes an {@link OutcomeUnknownException}.
+   * Any other exception keeps its type, because the application may catch it, and gets the unknown
+   * outcome as a suppressed exception.
    */
   RuntimeException explain(RuntimeException error) {
     if (!split || error instanceof OutcomeUnknownException) {

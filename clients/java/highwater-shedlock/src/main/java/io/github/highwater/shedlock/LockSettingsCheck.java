@@ -63,8 +63,8 @@ final class LockSettingsCheck implements SmartInitializingSingleton {
   }
 
   /**
-   * Reports whether the application schedules tasks. Any configurer counts, because a configurer
-   * adds its tasks only after this check.
+   * Reports whether the application schedules tasks. A {@link SchedulingConfigurer} bean is assumed
+   * to schedule some, because it adds its tasks only after this method has run.
    */
   private boolean schedulesTasks() {
     boolean configured =

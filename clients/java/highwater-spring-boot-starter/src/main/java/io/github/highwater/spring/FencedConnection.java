@@ -26,11 +26,13 @@ import org.springframework.util.ReflectionUtils;
  * Fences the writes that no transaction manager sees: writes in auto-commit mode, and in
  * transactions that a library or the application begins itself.
  *
- * <p>Tokens are presented before each write, and an auto-commit write gets a transaction of its own
- * for them. Reads need no token, because the connection was borrowed after the seal. A transaction
- * that calls the guard itself, as a manager's does, needs no further token. In a manager's
- * transaction, this class reports the work's own commits to the {@link Claim}, and presents the
- * tokens again after DDL that commits.
+ * <p>Tokens are presented before each write. A write in auto-commit mode is wrapped in a
+ * transaction, in which the tokens are presented first. Reads need no token, because the connection
+ * was borrowed after the seal.
+ *
+ * <p>A transaction that calls the guard itself, as a transaction manager's does, needs no further
+ * token. In a manager's transaction, this class tells the {@link Claim} when the application's code
+ * commits by itself, and presents the tokens again after DDL that commits.
  */
 final class FencedConnection implements InvocationHandler, MethodInterceptor {
   private static final int TABLE_NOT_LOCKED = 1100; // an error number of MariaDB and MySQL
@@ -46,8 +48,8 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
   // class.
   private boolean claimsItself;
   // The Claim whose tokens were presented again after DDL had committed its transaction. It is kept
-  // until the next write, before which MariaDB may need the tokens once more. That write can be
-  // JPA's final flush.
+  // until the next write, which can be JPA's final flush. On MariaDB the tokens are presented once
+  // more before that write, because any SET in between makes the guard forget them.
   private Claim renewed;
   private boolean controlledBySql;
   private boolean readOnly;
@@ -342,7 +344,8 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
   private final class FencedStatement implements InvocationHandler {
     private final Connection connection;
     private final Statement statement;
-    // The kind of the prepared statement or, for a plain statement, the kind of its batch.
+    // What the prepared SQL does, such as a write or DDL. For a plain Statement, this describes the
+    // SQL that addBatch has added, and stays WRITE once a write was added.
     private SqlKind prepared;
 
     FencedStatement(Connection connection, Statement statement, SqlKind prepared) {

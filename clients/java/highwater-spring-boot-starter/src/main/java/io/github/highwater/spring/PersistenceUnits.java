@@ -33,10 +33,13 @@ final class PersistenceUnits {
   }
 
   /**
-   * Starts the check for outdated entities in every EntityManagerFactory, because the application
-   * can write through a factory that has no transaction manager. If such a factory cannot be fenced
-   * safely, that is only logged, because work under a lease may never use it. The factories that
-   * have a manager have already passed {@link #obstacle}.
+   * Installs {@link StaleEntityCheck}, which refuses to save an outdated entity, in every
+   * EntityManagerFactory. That includes factories without a transaction manager, because the
+   * application can write through them too.
+   *
+   * <p>If a factory without a manager cannot be fenced safely, this method only logs a warning,
+   * because code under a lease may never use that factory. The factories that have a manager have
+   * already passed {@link #obstacle}.
    */
   static void coverAll(ListableBeanFactory beans, HighwaterProperties.Transactions settings) {
     for (String name :

@@ -53,7 +53,7 @@ public final class TestClient implements Client {
     this(null);
   }
 
-  /** Creates a client that reports losses to a listener. */
+  /** Creates a client that reports lost leases to a listener. */
   public TestClient(ClientListener listener) {
     context = Context.start(listener);
     cluster = new MemoryCluster(context.loop());
