@@ -37,9 +37,10 @@ type Load struct {
 	Registers []*Register
 	// Pause is a client's average delay between two runs of a workload.
 	Pause time.Duration
-	// APIKey and TLS are the clients' credentials. Without APIKey, the clients use HIGHWATER_API_KEY_FILE.
+	// APIKey is the clients' API key. If it is empty, they read the key from the file in HIGHWATER_API_KEY_FILE.
 	APIKey string
-	TLS    *tls.Config
+	// TLS configures the clients' TLS connections.
+	TLS *tls.Config
 
 	steady  int  // the number of additional clients that hold a lease throughout
 	proxied bool // there may be a proxy in front of the nodes; see Caller.proxied
@@ -67,7 +68,8 @@ func (l Load) least(in time.Duration) Least {
 		for _, op := range w.ops {
 			least[op] = max(1, int(in/(5*time.Second)))
 			if op == OpHold {
-				least[op] = 1 + int(in/time.Minute) // expect fewer, because each OpHold keeps its lease for seconds
+				// Require fewer holds than other operations, because each hold keeps its lease for seconds.
+				least[op] = 1 + int(in/time.Minute)
 			}
 		}
 	}
@@ -77,7 +79,8 @@ func (l Load) least(in time.Duration) Least {
 // apiKey returns the source of the key that package client would use.
 func (l Load) apiKey() func() string {
 	if path := keyfile.FromEnvironment(); l.APIKey == "" && path != "" {
-		if file, err := keyfile.Open(keyfile.Variable, path); err == nil { // if the file cannot be opened, the nodes refuse every request
+		// An error is ignored: the clients then send no API key, and nodes that require one refuse every request.
+		if file, err := keyfile.Open(keyfile.Variable, path); err == nil {
 			return file.Key
 		}
 	}
@@ -114,8 +117,9 @@ func (l Load) Run(ctx context.Context, history *History) {
 	}
 	turns := slices.DeleteFunc(l.selected(), func(w workload) bool { return w.dedicated > 0 })
 	if len(turns) == 0 {
-		// All selected workloads have clients of their own, which leaves the general clients without work. Give them
-		// the first of all workloads, because events and outages are visible only with traffic.
+		// The l.Clients clients that run workloads at random would have nothing to do, because every selected workload
+		// has dedicated clients. Let them run the first workload, "leases": without that traffic there may be no events
+		// to watch, and no requests that reveal an outage.
 		turns = workloads[:1]
 	}
 	start("c", l.Clients, func(w *worker, ctx context.Context) {

@@ -22,8 +22,9 @@ func (r *run) judge(s *Summary, load Load, records []Record) {
 	} else {
 		s.Violations = slices.Concat(s.Violations, r.failedCommands(s, records), r.missingFaults(s))
 	}
-	// Too few successful requests are normally a violation. They are excused if the run lacked CPU time. They are also
-	// excused if the user's commands, or a stall of this machine, disturbed a cluster that then recovered.
+	// Too few successful requests are normally a violation. The shortfall only makes the run inconclusive if the run
+	// lacked CPU time, or if the cluster was disturbed and then recovered. A disturbance is a fault from the user's
+	// shell commands (Config.Commands), or a stall of this machine in a run with Config.Tolerate.
 	stalledWhileTolerating := len(r.Tolerate) > 0 && s.StalledMS > 0
 	disturbed := len(r.Commands) > 0 || stalledWhileTolerating
 	recoveredFromDisturbance := disturbed && !r.unrecovered
@@ -49,8 +50,8 @@ func atLeast(what string, have, least int) []Violation {
 	return []Violation{{Invariant: "least", Detail: fmt.Sprintf("%d %s, fewer than %d required", have, what, least)}}
 }
 
-// commandOutage returns for how long the user's Commands kept the cluster from serving. It returns 0 if the cluster did
-// not recover from the last fault.
+// commandOutage returns for how long the cluster did not serve because of the faults that the user's shell commands
+// (Config.Commands) injected. It returns 0 if the cluster did not recover from the last fault.
 func (r *run) commandOutage(records []Record) (sum time.Duration) {
 	if len(r.Commands) == 0 || r.unrecovered {
 		return 0
@@ -65,7 +66,8 @@ func (r *run) commandOutage(records []Record) (sum time.Duration) {
 	return sum
 }
 
-// failedCommands reports the commands that never succeeded, and the commands of Tolerate that never ran.
+// failedCommands checks the user's shell commands that inject faults (Config.Commands and Config.Tolerate). It returns
+// a violation for each command that ran but never succeeded, and for each in Config.Tolerate that never ran.
 func (r *run) failedCommands(s *Summary, records []Record) (found []Violation) {
 	for _, command := range slices.Concat(r.Commands, r.Tolerate) {
 		tried := slices.IndexFunc(records, func(f Record) bool { return f.Op == OpFault && f.Name == command })

@@ -20,8 +20,9 @@ import (
 const protectInterval = 5 * time.Second
 
 // protectTokens runs before a new leader serves, if the nodes' storage may have been rolled back. It advances the floor
-// to the automatic floor, so that no lost token is issued again. If the clocks make that impossible or doubtful, it
-// stores the reason as a warning. It returns false if the proposer must stop.
+// to the automatic floor, so that no lost token is issued again. If the nodes' clocks rule out that advance, or leave
+// it uncertain that the new floor is high enough, it stores the reason as a warning. It returns false if the proposer,
+// which writes the leader's log entries, must stop.
 func (p *proposer) protectTokens() bool {
 	n := p.node
 	done := p.watchStall()
@@ -90,8 +91,9 @@ func (p *proposer) keepProtected() {
 
 const (
 	floorRetry = time.Second
-	// autoFloorDelay is the pause before grants above a new floor, in ms of authority time: the automatic
-	// floor's resolution of one second, plus rounding.
+	// autoFloorDelay is how long grants pause after an automatic floor is set, in ms of authority time. That floor
+	// changes only once a second, so without the pause, two clusters that are formed in quick succession could issue
+	// the same tokens. The extra millisecond allows for rounding.
 	autoFloorDelay = 1001
 )
 
@@ -109,9 +111,12 @@ func (p *proposer) setFloor() {
 			continue
 		}
 		switch result, got := p.command(command); {
-		case got == outcomeRefused: // retry: the queue may be full of calls that wait for the floor
+		case got == outcomeRefused:
+			// Retry: the leader's queue of requests may be full of requests that are waiting for the floor.
 			continue
-		case got != outcomeDone: // the proposer has stopped, so give up; the next proposer tries again
+		case got != outcomeDone:
+			// This proposer has stopped writing log entries, so give up. The next proposer, on this node or on a new
+			// leader, tries again.
 		case result.Err != nil:
 			n.fail(fmt.Errorf("--token-floor: %w", result.Err))
 		default:
@@ -121,9 +126,9 @@ func (p *proposer) setFloor() {
 	}
 }
 
-// chooseFloor returns the command that sets the floor according to --token-floor. The automatic floor requires a
-// majority of clocks to agree and none to disagree. A delay before the floor commits is harmless, because any later
-// cluster computes a higher floor.
+// chooseFloor returns the command that sets the floor according to --token-floor. For the automatic floor, a majority
+// of the nodes must report their clocks, and no reported clock may disagree with this node's. It does no harm if the
+// command commits late: a cluster that replaces this one reads a later time, and so computes a higher floor.
 func (n *leadLayer) chooseFloor() (fsm.SetFloor, error) {
 	var generation lease.Generation
 	rand.Read(generation[:])

@@ -20,7 +20,7 @@ type Reset struct {
 	Marks []NamedMark
 	// To is the new mark: the cluster's last token + 1.
 	To lease.Token
-	// Authority names the cluster, for the record.
+	// Authority names the cluster. The guard only copies it into the [ResetRecord].
 	Authority string
 }
 

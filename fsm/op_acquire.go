@@ -150,9 +150,9 @@ func (c Acquire) resume(s *State, at requestRef) Result {
 	if h.request != c.Request {
 		s.reassign(&h, c.Request, c.Node)
 	}
-	// Mark the result as replayed even if the lease already had this request ID. That means that the receiving node has
-	// sent the command twice. It does not mean that this request created the lease: it may be a client's retry, whose
-	// first copy took over an existing lease.
+	// Mark the result as replayed, even if the lease already had this request ID. An equal ID shows only that the
+	// receiving node has sent this command twice, not that the command created the lease. The command may be a client's
+	// retry, which took over an existing lease when the node first sent it.
 	return s.grantResult(&h, true)
 }
 

@@ -25,13 +25,15 @@ type Config struct {
 	// Identity names this replica, and becomes the lease's holder. The default is MigrateFrom's identity, or the host
 	// name with a random suffix.
 	Identity string
-	// Seal, if set, is another guard, such as a database's, that sees the token before the leader starts.
+	// Seal, if set, seals each new token in a guard outside Kubernetes, such as a database's, before this replica
+	// starts to act as the leader.
 	Seal fence.Sealer
 	// MigrateFrom, if set, is the lock that the controller's previous version uses. The leader then holds both, so this
 	// version can run next to the previous version, and next to a version that uses Highwater alone.
 	MigrateFrom resourcelock.Interface
-	// Unguarded runs without the guard for Kubernetes objects. Writes carry no token, and are only refused locally: a
-	// write that is delayed after that check can overwrite the successor's.
+	// Unguarded runs without the guard for Kubernetes objects, so writes carry no token. This replica only checks that
+	// it leads before it sends a write. A write that is delayed after that check can overwrite the next leader's
+	// writes.
 	Unguarded bool
 }
 

@@ -15,8 +15,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// cert is a minimal certificate authority. Users who have a CA can issue equivalent certificates with it; see the help
-// of "cert node".
+// cert is a minimal certificate authority. Users who already have a CA can use their CA instead, to issue equivalent
+// certificates; see the help of "cert node".
 type cert struct {
 	Init   certInit   `cmd:"" help:"Generate a CA: ca.crt and ca.key."`
 	Node   certNode   `cmd:"" help:"Generate a node certificate: ID.crt and ID.key."`
@@ -58,7 +58,7 @@ func (c *certInit) Validate() error { return checkDays(c.Days) }
 
 func (c *certNode) Validate() error {
 	if c.ID == "" || len(c.Host) == 0 {
-		return nil // kong reports missing flags after Validate
+		return nil // a required flag is missing, which kong itself reports after it has called Validate
 	}
 	if err := cluster.CheckNodeID("--id", c.name()); err != nil {
 		return err

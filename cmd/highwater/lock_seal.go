@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// minSealWait is how long the seals may take even if less is left of --wait. Without a limit, one stuck host would
-	// keep the lease, and all other hosts would silently skip the job.
+	// minSealWait is the lowest time limit for the seals, which otherwise get what is left of --wait. The seals need a
+	// limit, because a host that is stuck in one would keep the lease, and all other hosts would silently skip the job.
 	minSealWait = 30 * time.Second
 	// minDrainTime is the least time that a seal waits for a proxy that is draining, which means waiting for a write
 	// with an older token. By default, a proxy lets that write run for DefaultQuarantine, aborts it, and then blocks

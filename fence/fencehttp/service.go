@@ -15,7 +15,7 @@ type statusClass int
 
 const (
 	class5xx    statusClass = 4
-	classDenied statusClass = 5 // 401 and 403, which are not in the class 4xx
+	classDenied statusClass = 5 // 401 and 403, which are counted separately from the other 4xx statuses
 	classNone   statusClass = 6 // the client left before the service responded
 )
 
@@ -32,8 +32,8 @@ func classOf(status int) statusClass {
 // single such request is ordinary.
 const suspiciousStreak = 5
 
-// responses counts how the service has responded to reads, or to writes. They are kept apart because a store that
-// denies every write still serves reads.
+// responses counts how the service behind the proxy has responded, either to reads or to writes. Reads and writes are
+// counted separately, because a service that denies every write may still serve reads.
 type responses struct {
 	classes [len(classLabels)]atomic.Uint64
 	streak  atomic.Int64 // how many requests in a row got a 5xx, were denied, or got no response
@@ -102,8 +102,9 @@ func (p *Proxy) watchForHang(r *http.Request) (stop func()) {
 	}
 }
 
-// watchedBody restarts the timer of watchForHang after each read, unless the timer has fired. The time spent waiting
-// for the client does not count.
+// watchedBody is a request body that pauses the timer with which watchForHang detects a hanging service. It stops the
+// timer during each read, because waiting for the client is no hang of the service, and restarts it afterwards. A timer
+// that has already fired is not restarted.
 type watchedBody struct {
 	io.ReadCloser
 	timer  *time.Timer

@@ -304,8 +304,8 @@ func (p *Prober) RaisedBy(ctx context.Context, resource string) (role string, wr
 		wrote = append(wrote, names...)
 	}
 	if wrote != nil {
-		// The report lists a superuser's access under the name "every table" (see access.sql). Add that name, so that
-		// such an entry counts as tried.
+		// The conformance report lists a superuser's write access under the name "every table" (see access.sql). Add
+		// that name to the written tables, so that the report shows a superuser's access as tested too.
 		wrote = append(wrote, "every table")
 	}
 	return role, wrote, nil

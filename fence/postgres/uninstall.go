@@ -9,10 +9,13 @@ import (
 	"github.com/highwater/highwater/fence/internal/sqlguard"
 )
 
-// Uninstall removes the guard from a table, which is named as in SQL, and may be gone. The marks
-// are kept, and the table's writers can still present tokens, unless dropMarks is set. That drops the schema fence,
-// needs no table, and is refused while another table is guarded or the database has a cooperative guard. A guard from
-// before v0.7.0 revokes the permission of writers that have no other table, so upgrade it first.
+// Uninstall removes the guard from a table. The table is named as in SQL, and may already have been dropped.
+//
+// Without dropMarks, the marks are kept, and the table's writers can still present tokens. Upgrade a guard from before
+// v0.7.0 first, because it would revoke that permission from writers that have no other guarded table.
+//
+// With dropMarks, Uninstall drops the schema fence, and table may be empty. This is refused while another table is
+// guarded or the database has a cooperative guard.
 func Uninstall(ctx context.Context, conn *pgx.Conn, table string, dropMarks bool) error {
 	cooperative, err := checkUninstall(ctx, conn)
 	switch {

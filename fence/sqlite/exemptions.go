@@ -16,11 +16,12 @@ import (
 // Exemptions are the writes to a guarded table that need no token.
 //
 // Even an exempt insert or update needs PRAGMA recursive_triggers = ON, because without it, OR REPLACE deletes rows
-// without firing their triggers. If Operations is set, the guard requires that pragma only of transactions that present
-// a token, so that other writers need no change. [Verify] reports the writes that can then go unchecked.
+// without firing their triggers. If the field Operations limits the guard to some of insert, update and delete, the
+// guard requires that pragma only of transactions that present a token, so that other writers need no change. [Verify]
+// reports the writes that can then go unchecked.
 //
-// A maintainer begins by inserting a row into fence_maintenance. SQLite has no users, so a role is a name that the
-// caller states; it is not authenticated.
+// A role in the field Maintainers may write without a token after it has inserted a row into fence_maintenance. SQLite
+// has no users, so a role is a name that the caller states; it is not authenticated.
 type Exemptions fence.Exemptions
 
 func (e Exemptions) describe() []string {

@@ -19,7 +19,7 @@ type Reported struct {
 	LastAt  time.Time `json:"last_at"`
 }
 
-// State is an inspection with the marks and the counts of report mode.
+// State is the result of [Status]: what [Verify] has found, a summary of the marks, and what the guard has logged.
 type State struct {
 	Inspection
 	Marks   int64       `json:"marks"`   // resources that have a mark

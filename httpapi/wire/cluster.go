@@ -18,11 +18,12 @@ type Cluster struct {
 	LastToken    lease.Token `json:"last_token"`
 	Floor        lease.Token `json:"floor"`
 	FeatureLevel int         `json:"feature_level"`
-	// AppliedIndex is the last log entry that this node has applied, and Digest is the state machine's digest at that
-	// entry. Nodes at the same index have the same digest unless one has diverged.
+	// AppliedIndex is the index of the last log entry that this node has applied.
 	AppliedIndex uint64 `json:"applied_index,omitzero"`
-	Digest       string `json:"digest,omitzero"`
-	Nodes        []Node `json:"nodes"`
+	// Digest is the digest of this node's state at AppliedIndex. Nodes at the same index have the same digest unless
+	// one has diverged.
+	Digest string `json:"digest,omitzero"`
+	Nodes  []Node `json:"nodes"`
 	// BrokenLinks lists the healthy voters that cannot connect to another healthy voter.
 	BrokenLinks []Link `json:"broken_links,omitempty"`
 	// FailureTolerance is the server's result of [Cluster.Tolerance].
@@ -31,7 +32,8 @@ type Cluster struct {
 	GrantsPaused bool `json:"grants_paused,omitzero"`
 	// Full is empty unless requests are refused for lack of memory. It then names the members with the least memory.
 	Full string `json:"full,omitzero"`
-	// FrozenSequenceCount is how many sequences issue nothing until they are restarted.
+	// FrozenSequenceCount is the number of frozen sequences, which issue nothing until an operator sets their next
+	// value.
 	FrozenSequenceCount int `json:"frozen_sequence_count,omitzero"`
 	// KeysDigest is equal on nodes that have the same API keys, permissions and quotas. It is "none" on a node without
 	// an auth file.
@@ -88,9 +90,9 @@ type Node struct {
 	Healthy     bool   `json:"healthy"`
 	// Reason says why the node is not healthy, or is a warning.
 	Reason string `json:"reason,omitzero"`
-	// OwnReason and ClusterWarning are the two parts of Reason. OwnReason is about this node. ClusterWarning is about
-	// the whole cluster, so every healthy node reports it.
-	OwnReason      string `json:"own_reason,omitzero"`
+	// OwnReason is the part of Reason that is about this node.
+	OwnReason string `json:"own_reason,omitzero"`
+	// ClusterWarning is the part of Reason that is about the whole cluster, so every healthy node reports it.
 	ClusterWarning string `json:"cluster_warning,omitzero"`
 	// Cause classifies why the node is unreachable: refused, timeout, dns, closed, certificate-expired,
 	// certificate-untrusted, certificate-name or other. Later versions may add values.

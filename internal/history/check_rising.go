@@ -6,8 +6,9 @@ import (
 	"slices"
 )
 
-// CheckRising checks only that tokens (I1) and sequence values (I8) rise, and that none is issued twice. That must
-// hold even if the cluster forgets leases and idempotency keys, as it does when its volumes go back in time.
+// CheckRising checks only that tokens and sequence values rise, and that none is issued twice (the invariants I1 and I8
+// in docs/internals/architecture.md). That must hold even if the cluster forgets leases and idempotency keys, as it
+// does when its volumes are restored from earlier copies.
 func CheckRising(records []Record) []Violation {
 	type counter struct{ invariant, name string }
 	type issue struct {

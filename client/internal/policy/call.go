@@ -15,13 +15,15 @@ const (
 	longHedgeDelay = 4 * time.Second
 	maxHedgeDelay  = 8 * time.Second
 
-	// MinBackoff and MaxBackoff bound the pause after each round, in which every endpoint is tried once. There is no
-	// backoff after the first round.
+	// MinBackoff is the backoff after the second round of attempts. A round tries every endpoint once, and the first
+	// round is followed by no backoff.
 	MinBackoff = 25 * time.Millisecond
+	// MaxBackoff limits the backoff, which doubles after each round of attempts.
 	MaxBackoff = time.Second
-	// During a failover, nodes send a Retry-After of nodeRetryAfter. A call whose timeout is below shortTimeout cannot
-	// afford that delay, and retries sooner.
-	shortTimeout   = 4 * time.Second
+	// A call whose timeout is below shortTimeout cannot afford to obey the Retry-After that nodes send during a
+	// failover, and retries sooner.
+	shortTimeout = 4 * time.Second
+	// nodeRetryAfter is the Retry-After that nodes send during a failover.
 	nodeRetryAfter = time.Second
 	// briefRetryAfter caps the Retry-After that a waiting acquire or a release obeys. After a longer pause, the acquire
 	// could lose its position in the queue, and the release could run out of time for a retry.
@@ -59,7 +61,7 @@ type Call struct {
 	failOver bool // the next attempt goes to the next endpoint
 	avoided  bool // the call has failed over, so the endpoint that finally responds becomes the preferred one
 	inDoubt  bool // an attempt that has ended may have been applied
-	refused  bool // the call has ended with its latest failure, without waiting for its open attempts
+	refused  bool // an attempt's failure has ended the call, and the attempts that are still open are not awaited
 
 	// This group of fields tracks the failures since the call began, or since a node last confirmed that the waiting
 	// acquire is queued.
@@ -173,8 +175,9 @@ func (c *Call) Failed(now time.Duration, a Attempt, f Failure) {
 	switch {
 	case c.final(now, f.Outcome):
 		c.Due = Never
-		// Do not wait for the other open attempts of a read, which has no outcome to learn, or of a waiter whose API
-		// key was refused, which could not renew its lease.
+		// In two cases, end the call without waiting for its other open attempts. A read changes nothing, so there is
+		// no outcome to learn. A waiting acquire whose API key was refused could not renew a lease, even if another
+		// attempt were granted one.
 		c.refused = c.Kind == Read || (c.Kind == Wait && f.Outcome.blamesKey())
 	case f.Outcome == Queued && c.newestOpen():
 		c.refreshIn(now, RefreshInterval(max(f.Position, c.Waiters)))
@@ -241,7 +244,8 @@ func (c *Call) pause(now time.Duration) time.Duration {
 // Over reports whether the call has failed.
 func (c *Call) Over() bool { return c.refused || len(c.open) == 0 && c.Due == Never }
 
-// Refused reports whether the call has ended with its latest failure, without waiting for its open attempts. The caller
+// Refused reports whether an attempt's failure has ended the call, without a wait for the attempts that are still open.
+// That happens to a read that must not be retried, and to a waiting acquire whose API key was refused. The caller
 // should return that failure's error, even if InDoubt is true.
 func (c *Call) Refused() bool { return c.refused }
 

@@ -46,10 +46,10 @@ func agree(ctx context.Context, cfg Config, own member.Identity) (member.List, e
 		if formed != nil && found != "" && found != formed.ClusterID() {
 			formed = nil
 		}
-		// Return the members if another listed node has already formed the cluster with this node. If the query of the
-		// address in --join has failed (doubt), a different cluster may be running there, so wait until a quorum has
-		// formed the new cluster. From then on, waiting would protect nothing, and the new cluster may itself cause the
-		// error.
+		// Return the members if another listed node has already formed the cluster with this node. The exception is a
+		// failed query of the address in --join (doubt): a different cluster may be running there, so wait until a
+		// quorum has formed the new cluster. After that, the new cluster can serve without this node, so waiting would
+		// prevent no split brain. The query may then even be failing because of the new cluster.
 		if formed != nil && (doubt == nil || hasQuorum(formed, responses)) {
 			return formed, nil
 		}

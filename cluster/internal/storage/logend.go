@@ -41,8 +41,8 @@ type logEnd struct {
 // stall.
 func (s *Store) SetCommitted(index uint64) { s.end.pending.Store(index) }
 
-// SyncCommitted durably records that the entries up to index are committed, and adds them to History. The log must
-// already have those entries.
+// SyncCommitted durably records that the entries up to index are committed. It also updates [Store.History], from which
+// other nodes can tell whether this log has diverged from theirs. The log must already have those entries.
 func (s *Store) SyncCommitted(index uint64) error {
 	e := &s.end
 	e.mu.Lock()

@@ -44,9 +44,10 @@ const (
 	boltLogFile = "log.db"
 	walDir      = "wal"
 	walMetaFile = "wal-meta.db" // raft-wal's segment list, in walDir
-	// The Raft library chooses these two names.
+	// snapshotDir is the directory of the snapshots. The Raft library chooses its name.
 	snapshotDir = "snapshots"
-	stateFile   = "state.bin"
+	// stateFile is the file with the data of one snapshot. The Raft library chooses its name.
+	stateFile = "state.bin"
 
 	// lockTimeout is how long Open waits for another process to release the directory.
 	lockTimeout = time.Second
@@ -54,7 +55,8 @@ const (
 	keptSnapshots = 2
 	// segmentBytes is the preallocated size of a raft-wal segment.
 	segmentBytes = 16 << 20
-	// CachedEntries is how many recent entries, of a MiB or more each, stay in memory for lagging followers.
+	// CachedEntries is how many recent log entries stay in memory for lagging followers. One entry can take a MiB or
+	// more.
 	CachedEntries = 64
 )
 
@@ -89,10 +91,10 @@ type Store struct {
 	history   history
 	open      openFiles
 	onCorrupt func()
-	shortEnds task.Value[[]uint64] // see ShortSegments
+	shortEnds task.Value[[]uint64] // the last index of each mostly empty log segment; see ShortSegments
 
 	record   task.Value[record] // the identity record, as on disk
-	updating task.Lock          // held while record changes
+	updating task.Lock          // held while the identity record is being changed
 	nodeID   task.Value[string] // the node ID given at this start
 }
 

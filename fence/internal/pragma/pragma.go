@@ -72,7 +72,8 @@ SELECT EXISTS (SELECT 1 FROM %[1]s.sqlite_master AS t WHERE type = 'table' AND i
        EXISTS (SELECT 1 FROM triggers WHERE NOT ours),
        EXISTS (SELECT 1 FROM triggers WHERE ours AND tbl_name NOT GLOB 'fence_*')`
 
-// Read inspects the databases of a connection.
+// Read finds out whether any database of a connection has foreign key actions, triggers of the application, or guarded
+// tables.
 func Read(ctx context.Context, q sqlrows.Querier) (s Schema, err error) {
 	names, err := sqlrows.Texts(ctx, q, "SELECT name FROM pragma_database_list")
 	if err != nil {

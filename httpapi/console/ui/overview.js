@@ -57,8 +57,9 @@ export function showCluster(response, section) {
       n.commit ? `${n.version}+${n.commit.slice(0, 7)}` : n.version, n.http_addr, n.cluster_addr,
     ];
   });
+  // Sort paused nodes last, because the dialog for a transfer of leadership preselects the first node of this list.
   const followers = nodes.filter((n) => n.role === 'follower' && n.healthy)
-    .sort((a, b) => Boolean(a.paused) - Boolean(b.paused)); // paused nodes last: the first is the default new leader
+    .sort((a, b) => Boolean(a.paused) - Boolean(b.paused));
   $('transfer').hidden = !leader || !followers.length;
   $('transfer').onclick = () => transfer(leader, followers, leads);
 }

@@ -61,7 +61,8 @@ type call struct {
 	uploaded func(int)
 }
 
-// scriptError means that a script has run and failed. After any other error of a connection, its outcome is unknown.
+// scriptError means that a script has run and failed. If a connection returns any other error, the script's outcome is
+// unknown.
 type scriptError struct {
 	code   int
 	stderr string
@@ -87,7 +88,8 @@ type response struct {
 	stdout, stderr string
 }
 
-// connect runs a command that gives its stdin to bash on a machine.
+// connect opens a session on a machine. command, such as an ssh command line, must start bash there and pass its own
+// stdin to bash.
 func connect(ctx context.Context, command []string) (*session, error) {
 	life, kill := context.WithCancel(context.WithoutCancel(ctx))
 	s := &session{kill: kill, responses: make(chan response, 1)}
@@ -96,7 +98,7 @@ func connect(ctx context.Context, command []string) (*session, error) {
 	ssh.Stdout, ssh.Stderr = stdout, &s.stderr
 	ssh.Cancel = func() error { // SIGTERM lets ssh restore the terminal, if it is asking for a passphrase
 		if err := ssh.Process.Signal(syscall.SIGTERM); err != nil {
-			return ssh.Process.Kill() // Windows has no such signal
+			return ssh.Process.Kill() // SIGTERM cannot be sent on Windows
 		}
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// traceable is implemented by every kind that guards tables.
+// traceable is a guard whose database can be traced. The PostgreSQL, MySQL and SQLite guards implement it.
 type traceable interface{ traced() trace.Database }
 
 // Trace counts the writes with and without a token.

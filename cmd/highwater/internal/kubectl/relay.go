@@ -28,7 +28,7 @@ func relayProtocols() *http.Protocols {
 	return protocols
 }
 
-// Relay returns a connection to the API of the node in a pod, which outlives ctx. Closing it ends kubectl.
+// Relay returns a connection to the API of the node in a pod. The connection outlives ctx, and closing it ends kubectl.
 func (c Client) Relay(ctx context.Context, pod string) (*http.ClientConn, error) {
 	life, kill := context.WithCancel(context.WithoutCancel(ctx))
 	ours, theirs := net.Pipe()

@@ -38,9 +38,10 @@ func (k *Recovery) hasRescued() bool {
 	return k.record.RescueDir != "" && k.record.Lineage.Recovery.IsRepeatable()
 }
 
-// adoptEarlyStart detects that the new cluster is already running, although no run has recorded its start. That happens
-// if a run is interrupted just after it has recovered a volume, and a tool such as Argo CD then starts the pods. The
-// new cluster is still paused, so adoptEarlyStart records it as started, and this run continues with it.
+// adoptEarlyStart detects that the recovered cluster is already running, although the recovery has not recorded its
+// start. That happens if the recovery command is interrupted just after it has recovered a volume, and a tool such as
+// Argo CD then starts the pods. The recovered cluster is still paused, so adoptEarlyStart records it as started, and
+// the recovery continues with it.
 func (k *Recovery) adoptEarlyStart() {
 	f := &k.facts
 	for _, n := range f.Where(f.IsRewritten) {
@@ -53,7 +54,7 @@ func (k *Recovery) adoptEarlyStart() {
 	}
 }
 
-// decide makes the plan, or returns the refusals.
+// decide plans the recovery and stores the plan in k.plan, or returns the reasons why the recovery must not proceed.
 func (k *Recovery) decide() (refused []string) {
 	f := &k.facts
 	if refused = slices.Concat(f.WhyNotDown(), k.WhyNotReady()); refused != nil {

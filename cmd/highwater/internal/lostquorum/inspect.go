@@ -48,7 +48,8 @@ func (f *Facts) AwaitNewCluster(ctx context.Context, c *nodeapi.Cluster) error {
 	return nil
 }
 
-// DataOfRunning describes a running node's state, from its view in c. The node must belong to a cluster.
+// DataOfRunning describes the state of the running node id, from what that node's API has reported in c. The node must
+// belong to a cluster.
 func DataOfRunning(c nodeapi.State, id string, hasData bool) Data {
 	view := c.Views[id]
 	return Data{

@@ -25,7 +25,8 @@ type keySet struct {
 }
 
 // parseKeySet reads a JWK set. It skips keys that it cannot use, as RFC 7517 asks; go-jose would reject the whole set.
-// A set without a usable key is an error, so that a faulty issuer cannot lock out every client.
+// A set without a usable key is an error. Such a set from a faulty issuer would otherwise replace the keys that work,
+// and lock out every client.
 func parseKeySet(issuer string, data []byte) (*keySet, error) {
 	var document struct {
 		Keys []map[string]jsontext.Value `json:"keys"`

@@ -7,23 +7,25 @@ import (
 	bolt "go.etcd.io/bbolt"
 )
 
-// IsNew reports whether Open created the state.
+// IsNew reports whether Open created the proxy's state file, rather than finding one.
 func (s *Store) IsNew() bool { return s.created }
 
-// LastRun is what the state says about earlier proxies.
+// LastRun is what the state file says about the proxy processes that have used it before.
 type LastRun struct {
 	// Stopped is when the last proxy called RecordStop. Without such a record, it is a time in the distant past.
 	Stopped time.Time
-	// Unsettled reports whether the service may still be running requests that earlier proxies have forwarded.
-	// OtherRules reports whether those proxies had different rules from the proxy that is starting.
+	// Unsettled reports whether the service behind the proxy may still be running requests that earlier proxy processes
+	// have forwarded. OtherRules reports whether, in addition, those processes had different rules from the one that is
+	// starting.
 	Unsettled, OtherRules bool
 }
 
-// Start saves that a proxy is about to forward requests under these rules, and returns what the state says about
-// earlier proxies. settledAt is the time by which the requests of earlier proxies will have finished.
+// Start records in the state file that a proxy is about to forward requests under these rules. It returns what the file
+// says about earlier proxy processes. settledAt is the time by which their requests will have finished.
 //
-// Start deletes the time that RecordStop has saved. Otherwise the state after a crash, or in a backup of the running
-// proxy, would look like an orderly stop. If that time is corrupt or cannot be deleted, Start reports no orderly stop.
+// Start deletes the time of the last orderly stop, which RecordStop has saved. Otherwise a later crash, or a backup of
+// the running proxy, would look like an orderly stop. If that time is corrupt or cannot be deleted, Start reports no
+// orderly stop.
 func (s *Store) Start(rules string, settledAt time.Time) (last LastRun) {
 	var stopped int64
 	// Read in a transaction of its own, so that the result is available even if the update below fails on a full disk.

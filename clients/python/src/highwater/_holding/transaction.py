@@ -156,7 +156,8 @@ class Claims:
     transactions: list[Transaction] = field(default_factory=list)
     # The transactions in which an earlier hold presented the token, and that were open when this hold reused the lease.
     inherited: list[Transaction] = field(default_factory=list)
-    # The lease's last commit in each database. On PostgreSQL, the value is the transaction's ID.
+    # Has a key for each database in which the lease's token has been committed. The value is the ID of the last such
+    # transaction on PostgreSQL, and 0 in other databases.
     commits: dict[object, int] = field(default_factory=dict)
     # The MySQL connections and sessions through which the token has been committed.
     sealed_through: WeakSet[object] = field(default_factory=WeakSet)

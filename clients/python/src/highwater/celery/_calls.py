@@ -75,7 +75,8 @@ def fingerprint(task: Any, call: BoundArguments) -> str:
 def _given(task: Any) -> Any:
     """Return the task's `resource` option.
 
-    app.task puts its options in a class, which would turn a function into a method.
+    app.task stores its options as attributes of a class. A function is therefore read from the class itself, because
+    reading it from the task would bind it as a method.
     """
     options = vars(type(task))
     if options.get("_decorated") and inspect.isfunction(options.get("resource")):

@@ -8,7 +8,7 @@ import org.springframework.web.bind.annotation.RequestParam;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.server.ResponseStatusException;
 
-/** Requests add and edit the charges that the job processes. They take no lease. */
+/** Endpoints that add and edit the charges that the billing job processes. They take no lease. */
 @RestController
 class ChargeController {
   private final JdbcTemplate jdbc;

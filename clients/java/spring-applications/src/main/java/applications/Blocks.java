@@ -149,9 +149,10 @@ final class Blocks {
   }
 
   /**
-   * Reports whether the error tells the application that nothing was saved. In Spring, an exception
-   * that is not Highwater's has its ordinary meaning: a rollback, unless the work has itself
-   * committed.
+   * Reports whether the error tells the application that the transaction saved nothing. Under a
+   * Spring helper, an exception that is not Highwater's means a rollback, unless the block's code
+   * has called commit itself. Any other error means a rollback unless it reports an unknown
+   * outcome.
    */
   private boolean meansRollback(RuntimeException error) {
     if (helper.startsWith("spring") && !(error instanceof HighwaterException)) {

@@ -8,7 +8,7 @@ import java.util.random.RandomGenerator;
 import java.util.stream.Stream;
 import org.springframework.context.ApplicationContext;
 
-/** One job of a generated application. Each run has an account of its own. */
+/** One job of a generated application. Each run works on a new row of the table "accounts". */
 record Program(
     Work.Access access,
     String propagation,
@@ -46,11 +46,12 @@ record Program(
 
   private static Trigger trigger(RandomGenerator random, Design design, Work.Access access) {
     Trigger trigger = Design.pick(random, Trigger.values());
-    // A trigger that follows a transaction runs the job with REQUIRES_NEW. A Spring Batch step
-    // hangs inside a transaction, so it gets another trigger.
+    // A Spring Batch step hangs inside a transaction, so it cannot be started after another
+    // transaction's commit: such a Trigger runs the job with REQUIRES_NEW.
     boolean hangs = access == Work.Access.JPA_BATCH;
-    // A job that commits its own connection cannot run inside a transaction behind a
-    // transaction-aware proxy. There the proxy lends Spring's connection, whose commit is refused.
+    // A job that commits its own connection cannot run inside a transaction either, if the data
+    // source is a transaction-aware proxy. The proxy would give the job the connection of Spring's
+    // transaction, and the job's commit would be refused.
     boolean commitsEarly =
         access == Work.Access.OWN_CONNECTION
             && design.wrapper() == Design.Wrapper.TRANSACTION_AWARE;
@@ -58,8 +59,9 @@ record Program(
   }
 
   /**
-   * Returns this job and its variants with a competitor that writes before the lease: to the
-   * account, and to its children. Those variants run quickly, because they evict nobody.
+   * Returns this job, and two variants in which another holder writes before the job takes its
+   * lease. In one, that holder updates the account's row. In the other, it inserts rows into the
+   * account's child tables. The variants run quickly, because they evict nobody.
    */
   List<Program> contested() {
     return Stream.of(

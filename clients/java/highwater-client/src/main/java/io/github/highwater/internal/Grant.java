@@ -16,10 +16,12 @@ public record Grant(
     long ttlMs,
     long remainingMs,
     Stopwatch sent) {
-  // Thresholds for the fraction of the TTL that is left. A lease that is nearly due is renewed
-  // early if it can share a request.
+  // With this fraction of its TTL left, a lease is renewed early if another lease is due, so that
+  // one request renews both.
   static final double NEARLY_DUE = 7 / 8.0;
+  // With this fraction of its TTL left, a lease is due for renewal.
   static final double DUE = 3 / 4.0;
+  // With this fraction of its TTL left, a lease's renewal is reported as late.
   static final double LATE = 1 / 2.0;
   // With this fraction of its TTL left, a lease counts as lost. The margin allows for clock drift
   // and for the time to stop the work.

@@ -53,8 +53,8 @@ public final class Host {
   }
 
   /**
-   * Runs an action once the name has been looked up. If earlier addresses are known, it waits for
-   * at most GRACE_MS.
+   * Runs an action once the name has been looked up. If an earlier lookup has found addresses and
+   * the new lookup takes longer than GRACE_MS, the action runs then, with the earlier addresses.
    */
   void whenResolved(Runnable action) {
     waiting.add(action);

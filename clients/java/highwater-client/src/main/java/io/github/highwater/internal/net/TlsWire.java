@@ -57,8 +57,8 @@ final class TlsWire implements Wire {
     if (task != null) {
       task.run();
       if (engine.isInboundDone()) {
-        // The task has failed the handshake, as with an untrusted certificate. The engine keeps the
-        // error, and throws it from this call.
+        // The handshake has failed in the engine's delegated task, for example on an untrusted
+        // certificate. The engine has kept the error, so call wrap to make it throw that error.
         engine.wrap(ByteBuffer.allocate(0), outgoing.clear());
       }
     }
