@@ -83,7 +83,8 @@ func Faults() (kinds []string) {
 type injector struct {
 	cluster *Cluster
 	history *History
-	// repairCtx is cancelled when the time for the last repairs has run out.
+	// repairCtx is cancelled a limited time after the run has stopped starting faults. Attempts to repair a fault end
+	// then.
 	repairCtx context.Context
 	backups   [][]byte
 	violated  func(invariant, detail string)
@@ -146,7 +147,7 @@ func (in *injector) client(except int) (*client.Client, error) {
 	return client.New(client.Config{Endpoints: endpoints})
 }
 
-// retry calls try until it succeeds or the time for repairs has run out.
+// retry calls try until it succeeds or in.repairCtx, the deadline for repairing faults, has ended.
 func (in *injector) retry(try func() error) error {
 	for {
 		err := try()

@@ -62,7 +62,8 @@ func (s *sharer) turn(ctx context.Context) {
 	s.record(ctx, Record{Op: OpNext, Name: s.shared(sequenceKind), Count: 1 + s.random.Int64N(5)})
 }
 
-// record makes a call and adds it to the history. Some calls time out while they are queued or in flight.
+// record makes a call and adds it to the history. It gives some calls a deadline of under 10 ms on purpose, so that
+// they time out while they are queued or in flight.
 func (s *sharer) record(ctx context.Context, r Record) Record {
 	impatient := s.chance(20)
 	if impatient {

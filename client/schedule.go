@@ -14,12 +14,18 @@ const (
 	minBackoff = policy.MinBackoff
 	maxBackoff = policy.MaxBackoff
 
-	shortAttempt   = 6 * time.Second  // longer than a node waits for a leader
-	longAttempt    = 16 * time.Second // longer than a node takes to report an unknown outcome
-	maxWaitAttempt = time.Minute      // longer than a node holds a waiting request
+	// shortAttempt is the shortest default timeout of an attempt. It is longer than a node waits for a leader.
+	shortAttempt = 6 * time.Second
+	// longAttempt is the longest default timeout of an attempt, apart from an acquire's wait. It is longer than a node
+	// takes to report an unknown outcome.
+	longAttempt = 16 * time.Second
+	// maxWaitAttempt is the most that an acquire's wait adds to an attempt's default timeout. It is longer than a node
+	// keeps one request waiting.
+	maxWaitAttempt = time.Minute
 )
 
-// schedule applies the retry policy to a request. It adds contexts, the client's settings, errors and events.
+// schedule is the retry state of one request. Package policy decides when and where to make each attempt. schedule
+// gives the policy the request's deadline and the client's settings, and turns its decisions into errors and events.
 type schedule struct {
 	ctx     context.Context
 	client  *Client
@@ -32,7 +38,7 @@ type schedule struct {
 	best    *failure // the failure to report: a node's error is preferred to a network error
 }
 
-// now returns the time on the policy's clock.
+// now returns the time since the client was created, which is the clock of the retry policy.
 func (c *Client) now() time.Duration { return time.Since(c.created) }
 
 func newSchedule(ctx context.Context, c *Client, r request) schedule {
@@ -74,8 +80,8 @@ func (c *Client) shed(ctx context.Context) error {
 	return fmt.Errorf("%w (%w)", tooLate().err, context.DeadlineExceeded)
 }
 
-// update refreshes the inputs of s.call that change over time: the number of waiting acquires, and a batch's timeout.
-// It returns the time on the policy's clock.
+// update refreshes the inputs of the retry policy that change over time: the number of waiting acquires, and a batch's
+// timeout. It returns the time since the client was created.
 func (s *schedule) update() time.Duration {
 	now := s.client.now()
 	s.call.Waiters = int(s.client.waits.Load())
@@ -163,8 +169,9 @@ func (s *schedule) giveUp() *lease.Error {
 
 func refreshInterval(waiters int) time.Duration { return policy.RefreshInterval(waiters) }
 
-// attemptTimeout returns the timeout of an attempt that starts when its request has the given age. The default is long
-// enough that an attempt to which a node may still respond is not abandoned while retries are still allowed.
+// attemptTimeout returns the timeout of an attempt that starts when its request has the given age. Without
+// Config.AttemptTimeout, an attempt normally gets the rest of Config.RetryFor, but at least shortAttempt and at most
+// longAttempt. The client then does not abandon an attempt early, while the node may still respond.
 func (c *Client) attemptTimeout(r request, age time.Duration) time.Duration {
 	switch {
 	case c.config.AttemptTimeout > 0:

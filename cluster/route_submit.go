@@ -7,7 +7,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// routeLayer adds the routing of a request to the leader.
+// routeLayer is the part of a Node that gets each request to the leader, which is either this node or another.
 type routeLayer struct {
 	leadLayer
 	forwardClient forwardClient
@@ -62,10 +62,11 @@ func (n *routeLayer) submit(ctx context.Context, r request, c *call) (*call, err
 			// An earlier attempt may have been applied, so this refusal is not the result.
 			c.refused, c.raw = nil, nil
 		}
-		unknown = unknown || got == outcomeUnknown && r.kind != callRead // a read applies nothing
+		// Remember if this attempt may have been applied. A read changes nothing, so it never counts as applied.
+		unknown = unknown || got == outcomeUnknown && r.kind != callRead
 		if err == errLeaderChanged {
-			// Retry with the new leader at once. That is safe, because awaitOutcome returns this error only if the
-			// request is retryable or was never sent.
+			// Retry with the new leader at once. That is safe, because awaitOutcome returns errLeaderChanged only if
+			// the request is retryable or was never sent.
 			c = c.clone()
 			continue
 		}

@@ -31,7 +31,7 @@ type Snapshot struct {
 	waiters   *btree.Map[uint64, *waiter]
 	sequences *btree.Map[string, sequence]
 	keys      packed.MapView
-	history   *historyView // pointers keep Snapshot comparable
+	history   *historyView // a pointer, like events, so that Snapshot stays a comparable type
 	events    *packed.QueueView
 	staged    *stagedRestore
 

@@ -51,7 +51,7 @@ func (m *Machine) HeldForWork() (resources int, longest time.Duration) {
 // web console's polls should not repeat. Only the next restore can add to the list.
 type restoredWork struct {
 	mu         sync.Mutex
-	generation lease.Generation // the generation of the state that was scanned
+	generation lease.Generation // the state's generation, which each restore changes, when tokens was filled
 	tokens     []lease.Token
 }
 

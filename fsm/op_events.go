@@ -52,7 +52,8 @@ func (q Events) answer(s *State) (a Answer) {
 	}
 	a.Next = s.position()
 	if compareEventIDs(q.After, a.Next) > 0 {
-		a.Next = q.After // the position is ahead of this node's state, so keep it
+		// The caller's position, q.After, is ahead of this node's state. Do not move the caller back.
+		a.Next = q.After
 	}
 	return a
 }

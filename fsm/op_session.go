@@ -126,13 +126,15 @@ func (q GetSession) answer(s *State) Answer {
 	return Answer{Sessions: []lease.Session{s.describeSession(sess)}}
 }
 
-// ListSessions reads a page of the sessions that the caller may use. The page applies to their IDs as text.
+// ListSessions reads a page of the sessions that the caller may use. The page's Prefix and After are compared with the
+// text form of the sessions' IDs.
 type ListSessions struct {
 	lease.Page
 	Caller lease.Caller
 }
 
-// maxPageLeases ends a page of sessions early, so that it fits in a message between nodes.
+// maxPageLeases ends a page of sessions early, once its sessions have this many leases in total, so that the page fits
+// in a message between nodes.
 const maxPageLeases = 10_000
 
 var queryListSessions = defineQuery(8, func(r reader) (Query, error) {

@@ -15,10 +15,12 @@ import (
 // Fields that do not apply are omitted.
 type Change struct {
 	Time wire.Time `json:"time"`
-	// Node received the request from the address Client, with the API key named Key.
-	Node   string `json:"node"`
+	// Node is the node that received the request.
+	Node string `json:"node"`
+	// Client is the address from which the request came.
 	Client string `json:"client"`
-	Key    string `json:"key,omitzero"`
+	// Key is the name of the request's API key.
+	Key string `json:"key,omitzero"`
 	// Subject is the subject of the request's identity token, if it had one instead of an API key.
 	Subject string `json:"subject,omitzero"`
 	// Action is acquire, release, revoke and so on, or read for a forbidden GET.
@@ -41,7 +43,7 @@ type Change struct {
 // Outcome is the result of an audited request.
 type Outcome string
 
-// The outcomes.
+// An audited request was applied, may have been applied, or was forbidden.
 const (
 	OutcomeApplied   Outcome = "applied"
 	OutcomeUnknown   Outcome = "unknown"

@@ -28,11 +28,14 @@ type Authority interface {
 	Release(ctx context.Context, r lease.ReleaseRequest) error
 	// Revoke ends a lease at an operator's request, and returns its token.
 	Revoke(ctx context.Context, r lease.RevokeRequest) (_ lease.Token, replayed bool, _ error)
-	// Batch executes many requests in one log entry, or none of them.
+	// Batch executes many operations in one log entry, and returns a result for each. They succeed or fail
+	// independently, but an invalid operation fails the whole batch.
 	Batch(ctx context.Context, r lease.BatchRequest) ([]lease.OperationResult, error)
-	// CreateSession, RenewSession and EndSession manage sessions, which keep leases alive.
+	// CreateSession creates a session, a TTL that many leases can share.
 	CreateSession(ctx context.Context, r lease.CreateSessionRequest) (lease.Session, error)
+	// RenewSession extends a session, and with it the session's leases.
 	RenewSession(ctx context.Context, r lease.RenewSessionRequest) (lease.Session, error)
+	// EndSession ends a session with its leases and waiters.
 	EndSession(ctx context.Context, r lease.EndSessionRequest) (replayed bool, _ error)
 	// StartSequence sets the next value of a new or frozen sequence. created is false if the sequence already existed,
 	// and was frozen by a restore or a recovery.
@@ -60,10 +63,12 @@ type Authority interface {
 	GetFloor(ctx context.Context) (lease.Floor, error)
 	// RaiseFloor makes new tokens exceed r.AtLeast. It returns once the cluster is granting leases again.
 	RaiseFloor(ctx context.Context, r lease.FloorRequest) (lease.Floor, error)
-	// AddNode adds a member, and returns the cluster's ID. RemoveNode removes one. MoveLeader transfers leadership to a
-	// node, or to any other node if to is empty, and returns once that node leads.
+	// AddNode adds a member, and returns the cluster's ID.
 	AddNode(ctx context.Context, n wire.AddNode) (clusterID string, err error)
+	// RemoveNode removes a member.
 	RemoveNode(ctx context.Context, id string) error
+	// MoveLeader transfers leadership to the node with the ID to, or to any other node if to is empty. It returns once
+	// that node leads.
 	MoveLeader(ctx context.Context, to string) error
 	// Backup writes the state to w. An error that occurs before the transfer begins leaves w untouched.
 	Backup(ctx context.Context, w io.Writer, stale bool) error

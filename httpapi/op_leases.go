@@ -261,8 +261,8 @@ var getToken = operation[lease.Token, wire.Token]{
 		info, age, err := q.api.authority.GetToken(q.Context(), t, q.stale)
 		setAge(q.w, q.stale, age)
 		granted := len(info.Resources)
-		// A token whose history the cluster has dropped lists no resources. It then has no minimum hold to report, and
-		// every API key may read it.
+		// granted is 0 if the cluster has dropped the token's history. In that case, skip the minimum hold, and skip
+		// the refusal below, so that every API key may read the token.
 		if granted > 0 {
 			info.MinHoldRemaining = q.minHoldOf(t)
 		}

@@ -135,7 +135,8 @@ func (l *Lock) renew(ctx context.Context) (err error) {
 		return err
 	}
 	grant, err := l.client.Renew(ctx, lease.RenewRequest{Resource: term.Resource, Token: term.Token, TTL: term.TTL})
-	if errors.Is(err, lease.ErrTokenUnknown) { // Highwater was restored or rebuilt
+	// Highwater does not know the token if it was restored or rebuilt. Treat that as the loss of the lease.
+	if errors.Is(err, lease.ErrTokenUnknown) {
 		err = &lease.Error{Code: lease.CodeLeaseLost, Detail: err.Error()}
 	}
 	if errors.Is(err, lease.ErrLeaseLost) {

@@ -67,7 +67,7 @@ func check(pattern, goos, goarch string) error {
 			return err
 		}
 		if p.ImportPath == "unsafe" {
-			continue // its source is only documentation
+			continue // package unsafe is built in, and its source file is only documentation
 		}
 		files := make([]*ast.File, len(p.GoFiles))
 		for i, name := range p.GoFiles {

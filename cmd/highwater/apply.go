@@ -160,7 +160,8 @@ func runError(ctx context.Context, err error) error {
 	return hint.With(errors.New(errtext.Explain(err)), "%s", hint.Of(err))
 }
 
-// confirmRun asks whether a run may begin.
+// confirmRun asks the user whether to carry out the plan. It returns an error if the user declines, or if stdin is not
+// a terminal.
 func confirmRun(ctx context.Context, out *streams) error {
 	if !isTerminal(os.Stdin) {
 		return hint.With(errors.New("the plan was not confirmed, so nothing was changed"), "without a terminal, add --yes")

@@ -139,8 +139,8 @@ func (n *nodePrune) pruneWhatIsPossible(ctx context.Context, c *client.Client, k
 // call began. An older report proves nothing: a dead node stays listed as healthy for a few seconds.
 func (n *nodePrune) freshMembership(ctx context.Context, c *client.Client) (wire.Cluster, error) {
 	for began := time.Now(); ; {
-		// Measure the elapsed time before the request, so that the request's latency cannot make an old health report
-		// count as new.
+		// A health report counts as new if its age is less than elapsed. Measure elapsed before the request, because
+		// adding the request's latency to it could make a report from before began count as new.
 		elapsed := time.Since(began)
 		seen, err := n.membership(ctx, c)
 		if err != nil {

@@ -26,7 +26,8 @@ type streams struct {
 	JSON bool
 	// Target is the command's guarded store. It is filled into the fence commands that a result or a hint suggests.
 	Target guards.Target
-	// daemon is nil unless the process runs one of daemonCommands.
+	// daemon has the output and the logger of a command that runs until it is stopped, such as serve. It is nil for
+	// other commands.
 	daemon *daemon.Process
 }
 

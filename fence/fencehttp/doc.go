@@ -28,16 +28,18 @@
 //
 // The proxy cannot guard requests that bypass it, or work that the service does after responding. Two proxies do not
 // share marks. Tokens do not authenticate. Without Config.Authority, anyone who reaches a guard can lock out the holder
-// with a large number, and a token that comes without its lease's name passes for that of another lease.
+// with a large number. Nor can the guard then notice that a token belongs to another resource's lease, unless the
+// request also names that lease.
 package fencehttp
 
 // The writer's side is in transport.go, the client of the admin API in remote.go, and the middleware in middleware.go.
-// They share headers.go and problem.go with the proxy, to which all other files belong. A request passes through these:
+// They share headers.go and problem.go with the proxy, to which all other files belong. A request takes these steps:
 //
 //  1. request.go checks it, with host.go, credentials.go, headers.go, s3.go and internal/rules, and reserves its memory.
-//  2. authority.go confirms its token, and internal/gate admits it. s3_rival.go delays it for a stalled upload to its key.
+//  2. authority.go confirms its token, and internal/gate admits it. s3_rival.go delays an S3 write while an earlier
+//     upload to the same object key is stalled.
 //  3. forward.go exchanges it with the service, and decides whether its outcome is known. abort.go ends it if its client
-//     has long left, and service.go counts the response.
+//     has been gone for Config.Quarantine, and service.go counts the response.
 //  4. dial.go and the files named after it choose the connection, and resend no write that may have run.
 //
 // A guarded request's body of up to 64 KiB is read before step 2, and becomes a bufferedBody (body.go). Any other is
@@ -48,11 +50,13 @@ package fencehttp
 //  2. pausableBody (s3_pause.go) replaces that deadline for an S3 upload, even a small one, with limits that apply only
 //     while something needs the upload to end.
 //  3. upload (s3_upload.go) holds back the last byte of an S3 upload, and cuts the upload off if its client is gone.
-//  4. watchedBody (service.go) notes that the service is still reading, so that the request is not overdue.
-//  5. detachedBody (body_detached.go) lets the exchange end while the client is silent.
+//  4. watchedBody (service.go) notes each read by the service, so that a service that still reads is not reported
+//     as hanging.
+//  5. detachedBody (body_detached.go) lets the request to the service end while a read from a silent client is still
+//     blocked.
 //  6. trailerFilter (body.go) forwards only the announced trailers.
 //
-// The response passes through these, from the service's side to the client's:
+// The response passes through these wrappers, from the service's side to the client's:
 //
 //  1. drainingWriter (body.go) lets a guarded response be read to its end after its client has left.
 //  2. closingWriter (duplex.go) ends the client's connection if the response precedes the end of the body.

@@ -83,7 +83,7 @@ func (p *Proxy) serveMetrics(http.ResponseWriter, *http.Request) (any, error) {
 	return textResponse{http.StatusOK, "text/plain; version=0.0.4; charset=utf-8", out.String()}, nil
 }
 
-// describe begins a metric, and returns its full name.
+// describe writes a metric's HELP and TYPE lines, and returns its name with the prefix highwater_proxy_.
 func describe(w io.Writer, name, help string) string {
 	name, kind := "highwater_proxy_"+name, "gauge"
 	if strings.HasSuffix(name, "_total") {

@@ -9,9 +9,9 @@ package fencemysql
 // read only if the transaction has ended inside the block.
 const (
 	// namedCounters are the five session counters that are read one by one before the caller's function runs.
-	// namedColumns selects three of them from SESSION_STATUS as columns.
 	namedCounters = "'Handler_rollback', 'Com_rollback', 'Com_begin', 'Com_set_option', 'Com_unlock_tables'"
-	namedColumns  = "SUM(IF(Variable_name = 'Handler_rollback', Variable_value, 0)) undone, " +
+	// namedColumns selects three of namedCounters from SESSION_STATUS, as the columns undone, rollbacks and begins.
+	namedColumns = "SUM(IF(Variable_name = 'Handler_rollback', Variable_value, 0)) undone, " +
 		"SUM(IF(Variable_name = 'Com_rollback', Variable_value, 0)) rollbacks, " +
 		"SUM(IF(Variable_name = 'Com_begin', Variable_value, 0)) begins"
 

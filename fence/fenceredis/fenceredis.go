@@ -132,7 +132,8 @@ func failed(ctx context.Context, err error) *redis.Cmd {
 // acquiring a lease and before reading the resource, and read from the primary. It stops at the first token that is
 // rejected. db must not be a pipeline, which would only queue the call.
 //
-// Seal returns soon after ctx has ended. On a single connection, such as a *redis.Conn, it waits for its ReadTimeout.
+// Seal returns soon after ctx has ended, unless db is a single connection, such as a *redis.Conn. Seal then waits for
+// the reply for up to that connection's ReadTimeout.
 func Seal(ctx context.Context, db DB) error {
 	if _, queues := db.(redis.Pipeliner); queues {
 		return errors.New("cannot seal in a pipeline, which only queues the call; pass the client")

@@ -40,9 +40,9 @@ type guard struct {
 	Version int `json:"version"` // the version of the directory's format
 	// Least is the minimum mark, which applies to every resource.
 	Least lease.Token `json:"least"`
-	// Lost means that mark files were lost. A loss is normally detected by comparing the content's age with the age of
-	// guardFile. A reset rewrites guardFile, which hides the loss, so it first stores the result in Lost. Raising all
-	// marks clears Lost.
+	// Lost means that mark files were lost. A loss normally shows as a resource's file that has no mark file and is
+	// newer than guardFile. A reset rewrites guardFile, which would hide the loss, so the reset first checks for a loss
+	// and records it in Lost. Raising all marks clears Lost.
 	Lost bool `json:"lost,omitempty"`
 }
 

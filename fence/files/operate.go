@@ -94,11 +94,12 @@ type State struct {
 	Directory string          `json:"directory"`
 	Level     fence.Level     `json:"level"`
 	Findings  []fence.Finding `json:"findings"`
-	// Marks is the number of resources that have a mark. Least is the minimum mark, and Highest the highest mark
-	// including Least.
-	Marks   int         `json:"marks"`
+	// Marks is the number of resources that have a mark.
+	Marks int `json:"marks"`
+	// Highest is the highest mark, including the minimum mark.
 	Highest lease.Token `json:"highest"`
-	Least   lease.Token `json:"least"`
+	// Least is the minimum mark.
+	Least lease.Token `json:"least"`
 	// Resets holds the latest 20 resets, newest first.
 	Resets []fence.ResetRecord `json:"resets,omitempty"`
 }

@@ -34,8 +34,8 @@ func (o object) key() string { return o.kind + " " + o.name }
 const beforeLockTimeout = `innodb_lock_wait_timeout = |IFNULL\(@fence_wait, |v_wait INT DEFAULT LEAST\(2, |` +
 	`v_limit INT DEFAULT |v_limit = IF\(v_evicted, `
 
-// checksums identifies the definitions of objects, by their keys. It masks the lock timeout with which they were
-// installed, so that one checksum fits every installation.
+// checksums returns a checksum of the definition of each procedure or trigger, by its kind and name. It masks the lock
+// timeout with which the objects were installed, so that one checksum fits every installation.
 func checksums(all []object, lockTimeout time.Duration) map[string]string {
 	timeout := regexp.MustCompile(fmt.Sprintf(`(%s)%d\b`, beforeLockTimeout, int(lockTimeout.Seconds())))
 	sums := map[string]string{}
@@ -46,7 +46,8 @@ func checksums(all []object, lockTimeout time.Duration) map[string]string {
 	return sums
 }
 
-// recordedChecksums returns the checksums of a version's shared objects on this kind of server, by their keys.
+// recordedChecksums returns the checksums of the procedures and triggers that a version of the guard installs in the
+// database fence, on this kind of server. The map's keys are each object's kind and name.
 func (d dialect) recordedChecksums(version int) map[string]string {
 	sums, server := map[string]string{}, d("/*M! on MariaDB*//*!80000 on MySQL*/")
 	for v := 1; v <= max(version, 1); v++ {
@@ -60,7 +61,8 @@ func (d dialect) recordedChecksums(version int) map[string]string {
 	return sums
 }
 
-// firstWatchChecksums returns the checksums of the check for lost triggers that v0.17.0 installs, by their keys.
+// firstWatchChecksums returns the checksums of the procedure and triggers with which v0.17.0 detects that a guarded
+// table has lost its triggers. The map's keys are each object's kind and name.
 func (d dialect) firstWatchChecksums() map[string]string {
 	return firstWatch[d("/*M!MariaDB*//*!80000MySQL*/")]
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Above returns the marks that are higher than limit, including [State.Least]. It only reads.
+// Above returns the marks that are higher than limit. If the minimum mark ([State.Least]) is among them, it has an
+// empty resource name. It only reads.
 func Above(ctx context.Context, conn *pgx.Conn, limit lease.Token) (marks []fence.NamedMark, err error) {
 	err = read(ctx, conn, func(tx pgx.Tx) error {
 		marks, err = collect[fence.NamedMark](ctx, tx, `

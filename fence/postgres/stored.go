@@ -12,19 +12,21 @@ import (
 	"github.com/highwater/highwater/fence/internal/sqlguard"
 )
 
-// These queries read the options of every version of the guard, and of a guard that has lost some of its objects.
+// These queries read the options with which a guard was installed. They work with any version of the guard, and even if
+// some of its objects are missing.
 var (
 	lockTimeoutSQL = `
 		select substring(c from '^lock_timeout=(.*)')::interval as timeout from pg_proc f, unnest(f.proconfig) c
 		 where f.pronamespace = to_regnamespace('fence') and f.proname = 'enter' and c ~ '^lock_timeout='`
 
-	// entrySQL reads a table's stored options, given an expression for its OID. If the table has taken the name of a
-	// guarded table, it reads that table's options.
+	// entrySQL reads a table's stored options, given an expression for its OID. If nothing is stored under that OID, it
+	// reads the options that are stored under the table's name, which a former table of that name has left.
 	//
-	// The writers are null if they were the default, all roles that may write to the table, so that a reinstallation
-	// derives them from the grants again. Only writersSQL records whether they were the default. Without that record,
-	// as after an earlier release or a direct call of fence.protect, a list counts as the default if it has the table's
-	// owner and only roles that may write to the table.
+	// The column writers lists the roles that may present tokens. It is null if the list was the default, all roles
+	// that may write to the table, so that a reinstallation derives the list from the grants again. Only writersSQL
+	// records whether the list was the default. Without that record, as after an earlier release or a direct call of
+	// fence.protect, a list counts as the default if it has the table's owner and only roles that may write to the
+	// table.
 	entrySQL = `
 		select p.resource, p.mode, x.guarded_columns, x.allow_insert is true as allow_insert,
 		       nullif(x.maintainers, '{}') as maintainers, x.evict is false as no_evict,
@@ -43,9 +45,10 @@ var (
 		 order by p.rel = c.oid desc limit 1`
 )
 
-// These are lower bounds for the PostgreSQL array that stores a table's writers. The bound records whether the user
-// named the writers, or they are the default. The guard's functions ignore the bound, and fence.protect resets it to 1
-// whenever it stores a new list, so the record never describes an outdated list.
+// A table's writers, the roles that may present tokens, are stored in a PostgreSQL array, whose first index can be any
+// number. These constants are first indexes that record whether the user named the writers, or they are the default.
+// The guard's functions ignore the first index. fence.protect resets it to 1 whenever it stores a new list, so the
+// record never describes an outdated list.
 const (
 	namedWriters   = "0"
 	defaultWriters = "2"
@@ -107,8 +110,9 @@ func (o InstallOptions) preamble() string {
 	return "SET LOCAL " + lockTimeout(o.LockTimeout) + setTable(o.tableSQL()) + trust("", true)
 }
 
-// refusalSQL returns SQL that makes an installation script fail if an option in o.Keep is stored with a value other
-// than its default. The script would otherwise reset that option.
+// refusalSQL returns SQL that makes an installation script fail instead of resetting an option that the user wants to
+// keep (o.Keep). A script cannot adopt stored values, so it fails if such an option is stored with a value other than
+// its default.
 func (o InstallOptions) refusalSQL() string {
 	queries := map[fence.Keep]string{
 		fence.KeepLockTimeout: fmt.Sprintf("SELECT FROM (%s) t WHERE timeout <> '%dms'",

@@ -98,7 +98,8 @@ func (p *Prober) Paths() []string {
 	return names
 }
 
-// attempt prepares a write to a resource's scratch key. Without a token, the number is empty.
+// attempt prepares a write to a resource's scratch key. It presents the first of tokens or, if there is none, an empty
+// string as the token.
 func (p *Prober) attempt(resource string, tokens []fence.Token) attempt {
 	p.written.Store(resource, true)
 	key := fenceredis.Key(resource, "fence-verify")

@@ -20,14 +20,14 @@ type Inspection struct {
 	Level    fence.Level     `json:"level"`
 	Findings []fence.Finding `json:"findings"`
 	Marks    int64           `json:"marks"`   // the number of marks in the client's database
-	Highest  lease.Token     `json:"highest"` // the highest mark, including Least
+	Highest  lease.Token     `json:"highest"` // the highest mark, including the minimum mark
 	Least    lease.Token     `json:"least"`   // the minimum mark
 	// Resets holds the latest 20 resets of the client's database, newest first.
 	Resets []fence.ResetRecord `json:"resets,omitempty"`
 }
 
-// Verify checks, without writing, that the library is intact and that the server's settings keep marks durable. It
-// scans every key in the client's database, in batches that do not block the server.
+// Verify checks, without writing, that the guard's library of Redis functions is intact and that the server's settings
+// keep marks durable. It scans every key in the client's database, in batches that do not block the server.
 func Verify(ctx context.Context, rdb *goredis.Client) (r Inspection, err error) {
 	err = onGuard(ctx, rdb, func(d *deployment) (err error) {
 		r, err = d.verify(ctx)

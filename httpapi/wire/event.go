@@ -16,7 +16,7 @@ type Event struct {
 	SupersededBy lease.Token `json:"superseded_by,omitzero"`
 }
 
-// FromEvent converts an event to its data.
+// FromEvent converts an event to the data of a server-sent event, which omits the event's type and ID.
 func FromEvent(e lease.Event) Event {
 	return Event{e.Resource, e.Token, e.Holder, Time(e.At), e.Reason, e.SupersededBy}
 }

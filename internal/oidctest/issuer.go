@@ -133,7 +133,7 @@ func (i *Issuer) Respond(w http.ResponseWriter, r *http.Request, issuer, keysURL
 	}
 }
 
-// Publish replaces the keys.
+// Publish replaces the public keys (JWKs) that the issuer serves.
 func (i *Issuer) Publish(keys ...Fields) {
 	i.mu.Lock()
 	defer i.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 
 var errHandshakeTimeout = errors.New("TLS handshake timeout")
 
-// hop is where a pool's connections lead: to the endpoint, or to its proxy.
+// hop is the server that the client dials in order to reach an endpoint: the endpoint itself, or its proxy.
 type hop struct {
 	address string
 	secure  bool

@@ -8,7 +8,7 @@ import { monotonicMs } from "./clock.js";
 export interface Peer {
   readonly hostname: string;
   readonly port: number;
-  /** The remote address. It is undefined if fetch has not connected, or has connected to another port. */
+  /** The remote address. It is undefined if fetch has not connected, or if the remote port is not `port`. */
   address?: string;
   /** The TLS connections that fetch is still opening, and when it began each. */
   readonly opening: Map<Socket, number>;
@@ -63,8 +63,8 @@ function observe(): void {
     for (const event of ["secureConnect", "close"]) socket.once(event, () => peer.opening.delete(socket));
   });
   listen("undici:client:connected", ({ connectParams, socket }) => record(peerFor(connectParams), socket));
-  // Also note the address at each request, because fetch may reuse a connection that it opened before the client
-  // existed.
+  // Record the socket's remote address at each request, and not only when it connects. fetch may reuse a connection
+  // that it opened before the Highwater client existed.
   listen("undici:client:sendHeaders", ({ request, socket }) => record(peers.get(String(request.origin)), socket));
 }
 

@@ -17,7 +17,7 @@ const RoleLeader = "leader"
 // Status is what a node reports about itself. The Network fills in the fields up to TokenFloor.
 type Status struct {
 	ServerID  raft.ServerID `json:"server_id"`
-	Run       string        `json:"run,omitempty"`        // see Network.Run
+	Run       string        `json:"run,omitempty"`        // an ID that is generated at each start of the process
 	ClusterID string        `json:"cluster_id,omitempty"` // empty before bootstrap
 	HTTPAddr  string        `json:"http_addr,omitempty"`
 	// ClusterAddr is the advertised host:port.
@@ -56,9 +56,10 @@ type Status struct {
 	// disk.
 	TrustGainedIn uint64 `json:"caught_up_in,omitempty"`
 	// History has a few committed entries, from which other nodes can tell whether this node's log has diverged from
-	// theirs. LastEntry is the end of the log. A node that is quarantined for divergence reports neither.
-	History   member.History `json:"history,omitempty"`
-	LastEntry member.Entry   `json:"last_entry,omitzero"`
+	// theirs. It is empty on a node that is quarantined for divergence.
+	History member.History `json:"history,omitempty"`
+	// LastEntry is the last entry of the log. It is zero on a node that is quarantined for divergence.
+	LastEntry member.Entry `json:"last_entry,omitzero"`
 	// WouldDiscard means that the log ends with requests that this process appended as a leader, and has not committed.
 	// If it won an election that may follow a restore of storage, it would discard them instead of committing them.
 	WouldDiscard bool `json:"would_discard,omitempty"`
@@ -70,8 +71,9 @@ type Status struct {
 	MayCommit uint64 `json:"may_commit,omitzero"`
 	Healthy   bool   `json:"healthy,omitempty"`
 	Reason    string `json:"reason,omitempty"` // why the node is unhealthy, or a warning
-	// If Reason includes a warning about the whole cluster, ClusterWarning is that warning, and OwnReason is the rest.
-	OwnReason      string `json:"own_reason,omitempty"`
+	// OwnReason is the part of Reason that is about this node. It is set only if ClusterWarning is set.
+	OwnReason string `json:"own_reason,omitempty"`
+	// ClusterWarning is the part of Reason that is a warning about the whole cluster, if any.
 	ClusterWarning string `json:"cluster_warning,omitempty"`
 	// Unreachable lists the voters that do not respond to this node, by node ID.
 	Unreachable []string `json:"unreachable,omitempty"`
@@ -174,7 +176,8 @@ func (n *Network) fullStatus(own member.Identity) Status {
 	return s
 }
 
-// The automatic token floor is read from the wall clock, so the clock is checked first.
+// The automatic token floor is computed from the wall clock. The declarations below serve to detect a wrong clock
+// before a node sets that floor.
 
 // earliestClock precedes any time that a correctly set clock can show.
 var earliestClock = time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)

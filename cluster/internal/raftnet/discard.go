@@ -16,8 +16,8 @@ import (
 // of an election that may follow a restore (an untrusted election) first discards its uncommitted requests.
 //
 // Only the process that appended an entry can discard it, because only that process knows that it never committed the
-// entry. If a later leader had committed the entry, this node would have lost the election to a log with that leader's
-// entries, unless a restore has erased them.
+// entry. Nor can a later leader have committed the entry, unless a restore has erased that commit. A quorum would
+// otherwise hold that leader's newer entries, and would have refused to elect this node.
 
 // ownEntries has the entries at the end of the log that this process has appended as a leader.
 type ownEntries struct {
@@ -78,8 +78,9 @@ func (t *Transport) FirstUncommitted() member.Entry {
 // commit them, because it cannot know that they are uncommitted. Raft must be running.
 func (t *Transport) WouldDiscard() bool { return len(t.discardable()) > 0 }
 
-// awaitsDiscard reports whether this node has won an election that may follow a restore of storage, and has not
-// completed the new term's first write. That write replaces the node's uncommitted requests; see discard.
+// awaitsDiscard reports whether this node leads but has yet to discard the requests that it left uncommitted in an
+// earlier term. It must do so after winning an election whose voters may have been restored from earlier copies. The
+// new term's first write to the log does the discarding; see discard.
 func (t *Transport) awaitsDiscard() bool {
 	r, term := t.raft(), t.trust.term.Load()
 	return t.own.discardedIn.Load() != term && r != nil && r.CurrentTerm() == term && r.State() == raft.Leader

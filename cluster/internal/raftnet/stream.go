@@ -38,8 +38,9 @@ const (
 
 // stream replicates commands to one follower, within one term. Its fields are guarded by the follower's mutex.
 //
-// Each stream has its own window and limit of bytes, and reads from the log. A slow follower therefore receives more
-// entries in each request, and does not delay the others.
+// Each stream has its own limits on the requests and bytes in flight, and reads the log at its own pace. A slow
+// follower therefore does not delay the others. New entries pile up while its stream is at a limit, and are then sent
+// in one larger request.
 type stream struct {
 	transport *Transport
 	follower  *follower
@@ -174,7 +175,8 @@ func (s *stream) sendNext(conn *appendConn) bool {
 	var stuckAt uint64
 	req.Entries, size, stuckAt = t.commands(req.PrevLogEntry+1, min(last, sendable), req.Term, room)
 	req.LeaderCommitIndex = t.raft().CommitIndex()
-	// The term must be checked after the log is read; see checkTerm.
+	// Check that this node still leads only now, after reading the log. If it was deposed during the read, the request
+	// could mix its own entries with its successor's.
 	if t.checkTerm(req.Term) != nil {
 		return false
 	}

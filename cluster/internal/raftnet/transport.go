@@ -29,11 +29,12 @@ const (
 // another node with the same name or address.
 type Transport struct {
 	*raft.NetworkTransport
-	// Trusted reports whether this node is sure to have every entry and vote that it ever stored. MayCampaignUntrusted
-	// is called before an election that needs a node which is not sure of that. It reports whether this node, whose log
-	// ends with last, may campaign, or must wait for a voter with a better log. Set both before Raft starts; see
-	// trust.go.
-	Trusted              func() bool
+	// Trusted reports whether this node is sure to have every entry and vote that it ever stored. Set it before Raft
+	// starts; see trust.go.
+	Trusted func() bool
+	// MayCampaignUntrusted is called before an election that needs the vote of a node which may have lost entries or
+	// votes. It reports whether this node, whose log ends with last, may campaign, or must wait for a voter with a
+	// better log. Set it before Raft starts; see trust.go.
 	MayCampaignUntrusted func(last member.Entry) bool
 	// PeerTrusted reports whether the peer that sent a status is sure to have every entry and vote that it ever stored.
 	// Set it before Raft starts.
@@ -47,8 +48,8 @@ type Transport struct {
 	timeout       time.Duration
 	logger        hclog.Logger
 	received      chan raft.RPC
-	heartbeats    chan raft.RPC            // copies of acknowledged heartbeats
-	heardAt       task.Value[time.Time]    // when the last acknowledged heartbeat arrived
+	heartbeats    chan raft.RPC            // copies for Raft of heartbeats that the transport has acknowledged
+	heardAt       task.Value[time.Time]    // when this node last acknowledged its leader's heartbeat
 	ledIn         atomic.Uint64            // the latest term that is known to have had a leader
 	abstainUntil  task.Value[time.Time]    // after a step-down, the time until which this node does not campaign
 	evidence      atomic.Pointer[evidence] // the latest finding that a leader is gone; see Suspect
@@ -68,7 +69,8 @@ type Transport struct {
 	receiving     sync.WaitGroup
 }
 
-// Raft finds optional features by type assertion.
+// Check at compile time that Transport has these optional interfaces. Raft finds them by type assertion, and would
+// silently do without them.
 var (
 	_ raft.WithPreVote = (*Transport)(nil)
 	_ raft.WithClose   = (*Transport)(nil)
@@ -134,7 +136,8 @@ func (t *Transport) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.id), Addr: []byte(t.network.Addr())}
 }
 
-// receive applies the rules for incoming RPCs, and passes them to Raft.
+// receive passes incoming RPCs to Raft until the transport is closed. It refuses requests from a log that contradicts
+// this node's committed entries, and adjusts some other requests before Raft sees them.
 func (t *Transport) receive() {
 	for {
 		select {
@@ -166,7 +169,8 @@ func (t *Transport) receive() {
 				limitCommit(req)
 				t.dropCompacted(req)
 				if len(req.Entries) > 0 {
-					t.branch.received.Store(req) // see committedWith
+					// Keep the request, so that committedWith can find its commit index when Raft stores its entries.
+					t.branch.received.Store(req)
 				}
 			}
 			t.pass(rpc)

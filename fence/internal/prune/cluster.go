@@ -82,8 +82,9 @@ func (e *evidence) add(m Mark) {
 
 const oneCluster = "check --endpoints; a guard that several clusters share cannot be pruned"
 
-// check compares the sampled marks with the cluster's history of tokens. It fails if the cluster cannot have issued a
-// mark or, without p.OnlyCluster, if that stays in doubt.
+// check compares the sampled marks with the cluster's history of tokens. It fails if the cluster cannot have issued one
+// of the marks. It also fails if the history leaves the marks' origin in doubt, unless p.OnlyCluster assures it that
+// all writers use this cluster.
 func (e *evidence) check(ctx context.Context, p fence.Prune) error {
 	now, err := p.Cluster.Floor(ctx)
 	if err != nil || e.highest.Token == 0 {

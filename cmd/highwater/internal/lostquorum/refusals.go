@@ -37,7 +37,8 @@ func (f *Facts) WhyNotDown() (all []string) {
 	return all
 }
 
-// whyNotFromSource returns why the request does not fit the data that the nodes have.
+// whyNotFromSource returns the refusals about the source of the recovered state, such as a surviving node or a backup.
+// For example, no source is obvious, or the chosen source would discard data that nodes still have.
 func (f *Facts) whyNotFromSource() (all []string) {
 	survivors := slices.DeleteFunc(f.survivors(), f.IsRewritten)
 	if f.Survivor == "" {
@@ -103,8 +104,9 @@ func (f *Facts) oldClusters() []string {
 	return known.Clusters
 }
 
-// whyNotContinue returns why a repeated command cannot continue with the cluster that is already recovered: it names
-// another source, or has flags that come too late. Continuing would silently skip that part of the request.
+// whyNotContinue returns the refusals for a recovery command that is run again after the cluster has been recovered.
+// The command may name another backup or surviving node than the recovery has used. Or it may add flags, such as
+// --guard, after the cluster has been resumed. Continuing would silently ignore those flags.
 func (f *Facts) whyNotContinue() (all []string) {
 	record := f.Lineage.Recovery
 	if f.Backup != nil && f.Backup.Checksum() != record.Backup || f.WithoutBackup && record.Source != FromNothing ||

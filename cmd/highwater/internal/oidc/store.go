@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// StoreFile is the name of the saved keys in Config.Dir.
+	// StoreFile is the name of the file in Config.Dir that stores the issuers' public signing keys.
 	StoreFile    = "issuer-keys.json"
 	storeVersion = 1
 )
@@ -37,7 +37,7 @@ type store struct {
 	mu      sync.Mutex
 	listed  []string // the issuers whose keys may be saved
 	sets    map[string]jsontext.Value
-	unsaved bool // the field sets has changes that the file lacks
+	unsaved bool // whether the keys in memory have changes that the file lacks
 }
 
 func openStore(dir string, logger hclog.Logger) *store {

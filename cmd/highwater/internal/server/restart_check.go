@@ -55,7 +55,8 @@ func (c *restartCheck) update() {
 	}
 }
 
-// check returns an error that begins with the name of a setting and a colon.
+// check returns why the node could not start again with its present settings and files, or nil. The error's text begins
+// with the name of the setting at fault and a colon.
 func (c *restartCheck) check() error {
 	if err := c.config.Validate(); err != nil {
 		return err

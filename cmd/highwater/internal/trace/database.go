@@ -7,17 +7,20 @@ import (
 
 // Database is what a trace needs from a kind of database.
 type Database interface {
-	// lock returns errRunning if another trace has the lock.
+	// lock takes the lock that keeps two traces from running at once. It returns errRunning if another trace holds that
+	// lock.
 	lock(ctx context.Context) (traceLock, error)
 	// check returns the database's name, or why it cannot be traced.
 	check(ctx context.Context) (string, error)
 	// tables lists the application's tables, except temporary ones.
 	tables(ctx context.Context) ([]table, error)
 
-	// log returns the name of the table in which the triggers count writes. createLog creates that table with
-	// logColumns, and inserts a row whose column number is firstRow.
+	// log returns the name of the table in which the triggers count writes.
 	log() string
+	// createLog returns the statements that create the log table with logColumns, and insert one row with firstRow in
+	// the column "number".
 	createLog() []string
+	// dropLog returns the statements that undo createLog.
 	dropLog() []string
 	// createTriggers returns the statements that create a table's triggers. The triggers are numbered from first, in
 	// the order of the variable operations.

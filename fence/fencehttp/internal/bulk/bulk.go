@@ -29,7 +29,7 @@ var prolog = regexp.MustCompile(`^\x{FEFF}?\s*(<\?xml\s+version=["']1\.0["'](\s+
 // Without a limit, a tag's attributes would take many times the body's memory.
 const maxMarkup = 8 << 10
 
-// Keys returns the keys in a body. There is at least one, and none is empty.
+// Keys returns the object keys that the body of an S3 bulk delete names. There is at least one, and none is empty.
 func Keys(body []byte) ([]string, error) {
 	body = body[len(prolog.Find(body)):]
 	for markup := range bytes.SplitSeq(body, []byte("<")) {

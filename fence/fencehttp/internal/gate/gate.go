@@ -63,7 +63,8 @@ func (g *gate) block() {
 	}
 }
 
-// unblock prepares a gate that has no requests in flight for new requests.
+// unblock resets a gate that has no requests in flight. It forgets that a larger token has waited, and creates fresh
+// contexts superseded and aborted for the next requests.
 func (g *gate) unblock() {
 	g.blockedSince = time.Time{}
 	g.superseded, g.supersede = context.WithCancel(context.Background())
@@ -170,8 +171,9 @@ func (s *Set) admit(ctx context.Context, g *gate, t fence.Token, forward bool, l
 		// the mark yet. The token would then equal the mark, and such a token can skip this delay, so a retry would get
 		// through.
 		if left := time.Until(s.delayEnd); left > 0 && (t.Number > g.mark.Number || s.delayAll) {
-			// Note that a larger token is waiting. Older requests in flight are aborted once they have kept a larger
-			// token waiting for too long, and the delay after the proxy's start must count toward that time.
+			// Start timing this token's wait now, although the token is first delayed because the proxy has just
+			// started. Older requests in flight are aborted once a larger token has waited too long, and the delay must
+			// count as waiting.
 			g.block()
 			const cause = "the proxy has just started, and an earlier proxy's requests may still run"
 			if err := s.sleep(ctx, g, left, timeout.C, s.delayEnd, cause); err != nil {

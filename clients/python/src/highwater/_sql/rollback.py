@@ -16,7 +16,7 @@ from .guard import Guard
 from .mysql import MySQL, has_begun
 from .postgresql import PostgreSQL
 
-_IDLE = 0  # a transaction state of libpq
+_IDLE = 0  # libpq's status for a connection that is outside a transaction
 
 
 @asynccontextmanager

@@ -31,7 +31,9 @@ class Suspension:
 
     def ran(self, sql: str) -> None:
         """Suspend the guard again if the statement has ended the suspension. Call this after each test statement."""
-        if self._is_maintenance and sql.upper().startswith("SET "):  # on MariaDB, SET ends the guard's maintenance mode
+        # On MariaDB, a SET statement ends the suspension that fence.maintenance has begun, so call that procedure
+        # again.
+        if self._is_maintenance and sql.upper().startswith("SET "):
             self._run(_MAINTAIN)
 
     def _postgresql(self, forget_marks: bool) -> None:

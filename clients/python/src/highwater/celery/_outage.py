@@ -8,8 +8,8 @@ from .._client import Client
 from .._errors import HighwaterError, Unavailable
 from ._runs import LONGEST_DELAY
 
-# For how many seconds an outage is assumed to last without a new timeout. It exceeds the longest delay of a job, so the
-# outage is still remembered when the job returns.
+# For how many seconds the cluster is assumed to be down after a request has timed out. It exceeds the longest time for
+# which a job is postponed, so the outage is still remembered when that job is tried again.
 _MEMORY = 2 * LONGEST_DELAY
 
 
@@ -21,9 +21,9 @@ class Outage:
         self._probe: threading.Thread | None = None
 
     def suspect(self, client: Client, resource: str) -> None:
-        """Assume that the cluster is down, and start a thread that checks.
+        """Assume after a timeout that the cluster is down, and start a thread that checks whether it responds.
 
-        If the timeout came from a seal's database instead, the check succeeds and ends the assumption.
+        A seal can also time out on its database. The cluster then responds to the check, which ends the assumption.
         """
         self._until = time.monotonic() + _MEMORY
         self.continues(client, resource)

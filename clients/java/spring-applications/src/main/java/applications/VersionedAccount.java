@@ -9,7 +9,7 @@ import jakarta.persistence.Table;
 import jakarta.persistence.Version;
 import java.util.List;
 
-/** An account whose version does not change when a line is added. */
+/** An account with optimistic locking. Adding a {@link Line} does not change its version field. */
 @Entity
 @Table(name = "accounts")
 class VersionedAccount {

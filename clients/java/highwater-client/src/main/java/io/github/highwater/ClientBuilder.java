@@ -66,8 +66,9 @@ public final class ClientBuilder {
   }
 
   /**
-   * Sets a file with an API key or a token. It is read again after a second, and after a 401. The
-   * default is {@code HIGHWATER_API_KEY_FILE}, unless there is an API key.
+   * Sets a file that holds an API key or a workload identity token. The client reads the file again
+   * when its copy is a second old, and after a 401 response. The default is {@code
+   * HIGHWATER_API_KEY_FILE}, unless an API key is set.
    */
   public ClientBuilder apiKeyFile(Path file) {
     apiKeyFile = Objects.requireNonNull(file, "apiKeyFile");
@@ -134,7 +135,8 @@ public final class ClientBuilder {
   }
 
   /**
-   * Limits each request with its retries, not counting a wait: 100 ms to 24 h. The default is 10 s.
+   * Sets the time limit of each request, including its retries: 100 ms to 24 h. An acquire's wait
+   * for a held resource does not count. The default is 10 s.
    */
   public ClientBuilder timeout(Duration timeout) {
     this.timeout = Validate.duration("timeout", timeout, 100);

@@ -5,7 +5,7 @@ import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.SQLException;
 
-/** The guard of PostgreSQL. */
+/** The statements with which one connection uses PostgreSQL's guard. */
 final class PostgresDialect implements Dialect {
   private final Connection connection;
   private String transactionId;
@@ -80,8 +80,8 @@ final class PostgresDialect implements Dialect {
   }
 
   /**
-   * Compares the transactions' IDs. Throws in an aborted transaction, whose COMMIT would roll back
-   * without an error.
+   * Reports whether the open transaction has the ID that {@link #rememberTransaction} has saved.
+   * Throws in an aborted transaction, whose COMMIT would roll back without an error.
    */
   @Override
   public boolean isSameTransaction() throws SQLException {
@@ -89,9 +89,10 @@ final class PostgresDialect implements Dialect {
   }
 
   /**
-   * Compares the transactions' IDs or, if the error has aborted the open transaction, rolls back
-   * and asks whether the remembered transaction was committed. A savepoint could identify an
-   * aborted transaction without a rollback, but would keep the work from calling
+   * Reports whether the transaction from {@link #rememberTransaction} ended before the work failed.
+   * It normally compares the saved ID with that of the open transaction. If the error has aborted
+   * the open transaction, it rolls back and asks whether the saved ID was committed. A savepoint
+   * could identify an aborted transaction without a rollback, but would keep the work from calling
    * pg_export_snapshot().
    */
   @Override

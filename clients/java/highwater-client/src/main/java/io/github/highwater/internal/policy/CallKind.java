@@ -1,6 +1,6 @@
 package io.github.highwater.internal.policy;
 
-/** What a call does. */
+/** The kinds of request that the retry policy tells apart. */
 public enum CallKind {
   READ,
   /** Any write that is not a WAIT, RENEWAL or RELEASE. */
