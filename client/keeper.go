@@ -78,7 +78,9 @@ func (k *keeper) retryPause() time.Duration { return min(k.ttl/16, maxBackoff) }
 func (k *keeper) run() {
 	finished := make(chan struct{}, 1)
 	renewing := false
-	var reported <-chan struct{} // the k.renewed channel at the last call of k.late, so that each delay is reported once
+	// Each renewal replaces the channel k.renewed, so that channel identifies the pending renewal. reported is the
+	// channel of the last renewal that k.late has reported as overdue, so that no renewal is reported twice.
+	var reported <-chan struct{}
 	for {
 		awaited, left := k.nextRenewal(), k.check()
 		if left <= k.ttl/2 && awaited != reported && k.ctx.Err() == nil {
@@ -110,7 +112,7 @@ func (k *keeper) run() {
 	}
 }
 
-// wake makes run read the clock.
+// wake makes the loop in the method run check at once whether the lease has expired or is due for renewal.
 func (k *keeper) wake() {
 	select {
 	case k.woken <- struct{}{}:

@@ -85,8 +85,9 @@ func (t *permit) isGranted() bool {
 	}
 }
 
-// use returns a context for the attempt that holds permit t. The context returns the permit to the pacer once the HTTP
-// request is written. The caller must call done when the attempt has finished.
+// use returns a context for the attempt that holds permit t. An HTTP request with that context gives up the permit as
+// soon as the request is written, so that another attempt can start. The caller must call done when the attempt has
+// finished.
 func (t *permit) use(ctx context.Context) (_ context.Context, done func()) {
 	timer := time.AfterFunc(maxPermitTime, t.end)
 	done = func() {

@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Session is a session and its owner's deadline.
+// Session is a [lease.Session], which is one TTL that many leases share, together with its deadline in this process.
 type Session struct {
 	lease.Session
 	// Deadline is the earliest time at which the session can expire, on this process's monotonic clock.

@@ -25,7 +25,7 @@ import (
 // joinTimeout is how long a joining node has to respond to the leader's query.
 const joinTimeout = 2 * time.Second
 
-// memberLayer adds changes of the members and of the leader.
+// memberLayer is the part of a node that adds and removes members, and transfers leadership.
 type memberLayer struct {
 	routeLayer
 	membership membership
@@ -37,7 +37,7 @@ type memberLayer struct {
 type memberRequest struct {
 	Add    *Joiner `json:"add,omitzero"`
 	Remove string  `json:"remove,omitzero"` // node ID
-	Lead   *string `json:"lead,omitzero"`   // node ID, or empty for any other node
+	Lead   *string `json:"lead,omitzero"`   // the ID of the node to make leader, or empty for any other node
 }
 
 // membership holds the committed configuration and, on the leader, changes it. Each change names the
@@ -45,7 +45,7 @@ type memberRequest struct {
 type membership struct {
 	node       *memberLayer
 	config     task.Value[member.Configuration]
-	includedAt atomic.Uint64 // see peer.Config.MemberAt
+	includedAt atomic.Uint64 // the log index of the latest committed configuration that has this node, or 0
 	removed    atomic.Bool
 }
 
@@ -89,7 +89,8 @@ func (ms *membership) exitRemoved(reason string) {
 	ms.node.fail(hint.With(errors.New(reason), "to add it again, %s", remedy))
 }
 
-// exitReplaced stops a node whose cluster has a successor. The node's data may be the newest copy.
+// exitReplaced stops a node whose cluster has been replaced by a recovered cluster. The error tells the operator to
+// keep the node's data, which may be the newest copy.
 func (ms *membership) exitReplaced(reason string) {
 	ms.removed.Store(true)
 	ms.node.fail(hint.With(errors.New(reason), "keep this node's data; if that cluster is a rehearsal or a mistake, stop it and "+
@@ -217,8 +218,8 @@ func checkUnique(j Joiner, members member.List) error {
 	return nil
 }
 
-// checkJoiner refuses a node that is too old or is not at its address. A new node that does not respond is
-// accepted, because it gets no vote until it does.
+// checkJoiner refuses a joining node whose release is too old for the cluster, or that is not at the address it gave. A
+// new node that does not respond is accepted, because it stays a nonvoter until it responds.
 func (ms *membership) checkJoiner(ctx context.Context, j Joiner, known bool) error {
 	const fixAddr = "start the node with the correct --cluster-advertise"
 	n := ms.node

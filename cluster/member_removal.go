@@ -31,8 +31,9 @@ func (ms *membership) remove(ctx context.Context, id string, stillWanted func() 
 	if !ok {
 		return noMember("id", id, members)
 	}
-	// Refuse to remove a node that runs in a second cluster. That cluster has stopped serving only because this
-	// cluster's polls of the node show it the split brain. After the removal the polls would end, and both would serve.
+	// Refuse to remove a node that now runs in a second cluster. This cluster's polls of that node are how the second
+	// cluster detects the split brain, and why it has stopped serving. The removal would end the polls, and both
+	// clusters would then serve.
 	status, err := n.network.Status(ctx, gone.ClusterAddr)
 	if err == nil && member.NodeID(status.ServerID) == id &&
 		status.ClusterID != "" && status.ClusterID != n.store.Identity().ClusterID {
@@ -89,9 +90,10 @@ func (ms *membership) confirmQuorum(ctx context.Context, members member.List, go
 func (ms *membership) pollQuorum(ctx context.Context, members member.List, gone member.Member) error {
 	n, asked := ms.node, time.Now()
 	n.peers.Poll(ctx)
-	// The check of the remaining voters depends on whether the voter to remove is up. If it responds, a quorum of the
-	// others must be healthy, because a node can respond without acknowledging entries. If it is down, they need only
-	// respond: removing it loses nothing, and must be possible while the others are, for example, short of disk space.
+	// Decide how strictly to check the remaining voters. If the voter to remove is up, a quorum of the others must be
+	// healthy, because a node that merely responds may not acknowledge entries. If the voter to remove is down, the
+	// others need only respond. Removing it then loses nothing, and must be possible even while the others are
+	// unhealthy, for example short of disk space.
 	_, live := n.peers.Since(gone, asked)
 	live = live || gone.ServerID() == n.serverID
 	others := members.Voters().Without(gone.ID)
@@ -153,8 +155,8 @@ func (ms *membership) removeDead(ctx context.Context, silent silence) {
 	n.logger.Warn("removing a dead node", "node", dead.ID, "after", n.cfg.RemoveDeadAfter)
 	stillSilent := func() error {
 		if !dead.Voter {
-			// Poll again, to see whether the nonvoter has returned. A voter needs no such poll, because the check of
-			// the remaining quorum has just made one.
+			// The dead node is a nonvoter, so poll it now, to see whether it has returned. A voter needs no extra poll,
+			// because remove has just polled all members to check the remaining quorum.
 			n.peers.Poll(ctx)
 		}
 		if responds(dead) {

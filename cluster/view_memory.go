@@ -37,7 +37,8 @@ func (n *viewLayer) whyFull() string {
 	return fmt.Sprintf("the cluster is full, and its smallest memory limit is %d MiB, on %s", least>>20, strings.Join(ids, ", "))
 }
 
-// explainFull adds whyFull to a refusal for lack of memory. The state machine does not know the members' limits.
+// explainFull extends a refusal for lack of memory with the smallest memory limit and the members that have it. The
+// state machine cannot add them, because it does not know the members' limits.
 func (n *viewLayer) explainFull(refusal *lease.Error) *lease.Error {
 	if refusal == nil || refusal.Limit != limit.Memory.Label {
 		return refusal

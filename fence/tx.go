@@ -18,9 +18,13 @@ import (
 type Tx interface {
 	Exec(ctx context.Context, query string, args ...any) error
 	Commit(ctx context.Context) error
-	// Rollback aborts the transaction unless it was committed. It can be called twice. If the function of [Run] has
-	// ended the transaction, the errors of Commit and Rollback should match lease.ErrOutcomeUnknown. If Rollback fails
-	// and the transaction may still be open, it must close the connection, whose next user could commit the changes.
+	// Rollback aborts the transaction unless it was committed. It can be called twice.
+	//
+	// If the function fn that was passed to [Run] has itself ended the transaction, the errors of Commit and Rollback
+	// should match lease.ErrOutcomeUnknown.
+	//
+	// If Rollback fails and the transaction may still be open, it must close the connection. The connection's next user
+	// could otherwise commit the changes.
 	Rollback(ctx context.Context) error
 }
 
@@ -77,7 +81,8 @@ func once[T Tx](ctx context.Context, tokens []Token, begin func(context.Context)
 		err = fn(tx)
 	}
 	if err == nil {
-		err = ctx.Err() // check before the commit, while a failure still has a known outcome
+		// Check for cancellation now, because a cancellation during the commit would leave the outcome unknown.
+		err = ctx.Err()
 	}
 	if err == nil {
 		if err = commitError(withoutCause(ctx, tx.Commit(ctx))); errors.Is(err, lease.ErrOutcomeUnknown) {
@@ -90,8 +95,8 @@ func once[T Tx](ctx context.Context, tokens []Token, begin func(context.Context)
 	case errors.Is(failed, lease.ErrOutcomeUnknown):
 		return claim.Ended(err)
 	case failed != nil && disconnected(withoutCause(ctx, err)):
-		// This transaction's session has ended: err is a lost connection, and the rollback failed too. After a
-		// successful rollback, err would have come from some other connection that fn uses.
+		// This transaction's session has ended: err reports a lost connection, and the rollback failed too. err alone
+		// would not prove that, because it could come from some other connection that fn uses.
 		return sessionEnded{err, false}
 	}
 	return afterRollback(err, failed)
@@ -116,7 +121,8 @@ func rollback(ctx context.Context, tx Tx) error {
 	return tx.Rollback(ctx)
 }
 
-// enter presents the tokens. readCommitted overrides the isolation level that the transaction began with.
+// enter presents the tokens. If readCommitted is set, it first changes the transaction's isolation level to READ
+// COMMITTED.
 func enter(ctx context.Context, tx Tx, claims *claim.Set, tokens []Token, readCommitted bool) error {
 	if readCommitted {
 		if err := tx.Exec(ctx, "set transaction isolation level read committed"); err != nil {

@@ -11,14 +11,15 @@ import (
 // from a backup, such a lease gets a whole new TTL, even if the backup shows no renewal yet.
 const shortTTL = 60_000
 
-// KeptLeases makes a restore into an empty state keep the leases of a backup. It calls each with chunks of records,
-// which the caller adds to the restore as Stage commands. in is the backup's snapshot, which [ScanSnapshot] must have
-// accepted. takenAt and now are by the wall clock.
+// KeptLeases encodes the leases of a backup, so that a restore into an empty state can keep them. It passes chunks of
+// records to the function each, and the caller adds them to the restore as Stage commands. in is the backup's snapshot,
+// which [ScanSnapshot] must have accepted. takenAt and now are by the wall clock.
 //
-// A lease that was being renewed lasts one whole TTL, because its holder may have renewed it until just now. So does a
-// lease on a session, or with a TTL of at most a minute. Any other lease keeps its deadline. It may be a reservation,
-// which keeps a resource for a queued job. If that job has finished since the backup, a longer lease would block the
-// next job.
+// A lease gets a whole new TTL if its holder may have renewed it until just now. That is assumed if the backup shows a
+// renewal, if the lease is on a session, or if its TTL is at most a minute.
+//
+// Any other lease keeps its deadline, because it may be a reservation, which keeps a resource for a queued job. If that
+// job has finished since the backup, a longer lease would block the next job.
 func KeptLeases(in io.Reader, takenAt, now time.Time, each func(chunk []byte) error) error {
 	backup, r := loader{State: New()}, &snapshotReader{r: bufio.NewReaderSize(in, 64<<10)}
 	if _, err := r.header(); err != nil {

@@ -8,7 +8,7 @@ import "github.com/highwater/highwater/lease"
 type SetFloor struct {
 	Floor      lease.Token
 	Delay      int64
-	Generation lease.Generation // the generation of the events from now on
+	Generation lease.Generation // the random ID that the cluster's event stream has from now on
 }
 
 var opSetFloor = define(1, 1, leaderOnly, addsNothing, repeatable, func(r reader) (Command, error) {
@@ -57,7 +57,9 @@ func (c RaiseFloor) apply(s *State) Result {
 	if !s.floorSet {
 		return Result{Err: s.checkGranting()}
 	}
-	s.unprotected = "" // the operator has dealt with the possible rollback
+	// Clear the warning that tokens may repeat after a rollback of the nodes' storage. Raising the floor is the
+	// operator's remedy for that.
+	s.unprotected = ""
 	if s.counter >= c.AtLeast {
 		return Result{}
 	}

@@ -91,9 +91,9 @@ func (s *State) dequeue(w *waiter, reason lease.Reason) {
 		switch {
 		case w.limit == 0:
 			s.markFreed(name)
-		// The waiter was for a pool. It would already have taken any vacant slot that it was first in line for, unless
-		// the limit on tokens per second or on leases was delaying grants. So only in that case can its departure free
-		// a slot for another waiter.
+		// The waiter was for a pool. A pool's waiter normally takes a vacant slot at once, so its departure leaves no
+		// slot for those behind it. The exception is while the limit on tokens per second or on leases delays grants: a
+		// slot may then be vacant, and is offered to the next waiter.
 		case s.stalled:
 			s.markPoolFreed(name, int(w.limit))
 		}
@@ -112,7 +112,8 @@ func (s *State) expireWait(w *waiter) Result {
 // waitEndedError returns the error for a waiter that has left the queue without a grant.
 func (s *State) waitEndedError(w *waiter) *lease.Error {
 	err := s.blockedError(w.resources, int(w.limit))
-	if err == nil { // the resource became free in this entry
+	// If nothing blocks the resource now, it became free in the same log entry that ended the wait.
+	if err == nil {
 		err = refuse(lease.CodeLeaseHeld, storedtext.FreedTooLate)
 		err.Reason, err.RetryAfter = lease.ReasonHeld, time.Second
 	}
@@ -251,7 +252,7 @@ func (s *State) appendHeads(heads []uint64, name string) []uint64 {
 	return heads
 }
 
-// withArrivals inserts arrivals other than zero into a sorted set.
+// withArrivals inserts waiters' arrival numbers into a sorted set. It skips zero, which stands for no waiter.
 func withArrivals(set []uint64, arrivals ...uint64) []uint64 {
 	for _, arrival := range arrivals {
 		if i, found := slices.BinarySearch(set, arrival); arrival != 0 && !found {

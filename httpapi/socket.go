@@ -20,8 +20,9 @@ import (
 // request was not executed.
 const closeLinger = 500 * time.Millisecond
 
-// socket serves one WebSocket. It only replaces net/http: each message passes through ServeHTTP, so it is
-// authenticated, authorized, audited and counted like any request. It is the http.ResponseWriter of those requests.
+// socket serves one WebSocket. It passes each message to the API's ServeHTTP as a request, so the message is
+// authenticated, authorized, audited and counted like any other request. socket is the http.ResponseWriter of those
+// requests.
 type socket struct {
 	api    *api
 	conn   *websocket.Conn

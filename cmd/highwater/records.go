@@ -21,7 +21,7 @@ func recordOf(l lease.Lease) (record, bool) {
 	return record{l, description}, ok
 }
 
-// label names the record in a list.
+// label returns a short name for the fact that r stores, such as "finished run RUN of JOB", for use in a list.
 func (r record) label() string {
 	if r.Run != "" {
 		return fmt.Sprintf("finished run %s of %s", r.Run, r.Job)
@@ -37,7 +37,8 @@ func (r record) statement() string {
 	return fmt.Sprintf("%s, left by %s at %s", r.label(), r.Holder, wire.Time(r.GrantedAt))
 }
 
-// details returns the record's statement, the time until the record is forgotten, and the record's purpose.
+// details describes the fact that r stores, and the time until it is forgotten. Unless r is the record of a run, it
+// also explains what r is for.
 func (r record) details() string {
 	details := fmt.Sprintf("%s; forgotten in %v", r.statement(), r.Remaining.Round(time.Second))
 	if r.Run != "" {
@@ -46,7 +47,7 @@ func (r record) details() string {
 	return details + ". " + r.Purpose
 }
 
-// revocation returns the record's statement, followed by the effect of revoking the record.
+// revocation describes the fact that r stores, followed by the effect of revoking r's lease.
 func (r record) revocation() string {
 	if r.Run != "" {
 		return r.statement() + "; this allows a rerun: the next host that starts this run repeats the job"

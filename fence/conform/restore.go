@@ -29,13 +29,14 @@ func (r *run) saveOriginal() error {
 	return nil
 }
 
-// rehearseRestore writes the user's original value over itself, to find a path that can restore the value at the end.
-// If no path can, the run fails before it writes anything else.
+// rehearseRestore checks that the original value of the user's resource can be restored at the end of the run. It
+// writes that value over itself, through each of the target's ways of writing until one works. If none works, the run
+// fails before it writes anything else.
 func (r *run) rehearseRestore() {
 	token := r.acquire(r.Resource, "A")
 	if r.mark(r.Resource).Number >= token.Number || r.err != nil {
-		// Stop if the run has failed, or if the guard would reject the token because the mark is already as high. The
-		// method everyPath reports such a mark later.
+		// Stop if the run has failed, or if the resource's mark is already at or above the new token. The method
+		// everyPath reports such a mark later.
 		return
 	}
 	// A proxy that has just started delays new tokens. Wait that out with a seal, which retries: a write through the
@@ -75,8 +76,8 @@ func (r *run) writeOriginal(path string, token fence.Token) (now string, err err
 	return now, err
 }
 
-// noteAccess looks up which account has just written through one of the user's write paths, and lists that path as
-// tried in the account's entries of the report.
+// noteAccess looks up which account has just written through path, one of the target's ways of writing. It adds path to
+// Access.Tried for that account, so that the report shows whose write access was tested.
 func (r *run) noteAccess(path string) {
 	w, ok := r.target.(Witness)
 	if !ok || !r.Owners || r.err != nil {
@@ -98,8 +99,8 @@ func (r *run) restore() (err error) {
 	if now, err := r.target.Read(r.ctx, r.Resource); err == nil && equal(now, r.original) {
 		return nil
 	}
-	// Acquire a new lease for writing the value back, but ignore a failure. The run's latest token is still accepted,
-	// unless another holder has written since.
+	// Acquire a new lease with which to write the original value back. Ignore a failure, because the guard still
+	// accepts the last token that this run got, unless another holder has written since.
 	r.acquire(r.Resource, "B")
 	r.err = nil
 	for _, path := range r.target.Paths() {

@@ -191,7 +191,7 @@ func (g guarded) install(ctx context.Context, conn *sql.Conn, o InstallOptions) 
 	return replaced, g.create(ctx, conn, o.LockTimeout, writers, triggers)
 }
 
-// create creates the objects that are missing or differ.
+// create creates those of the guard's tables, procedures and triggers that are missing or outdated.
 func (g guarded) create(ctx context.Context, conn *sql.Conn, lockTimeout time.Duration, writers []string, triggers []statement) error {
 	dialect, err := dialectOf(ctx, conn)
 	if err != nil {

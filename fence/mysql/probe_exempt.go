@@ -10,8 +10,8 @@ import (
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 )
 
-// exempt is the scratch table on which the conformance check tests exemptions. Its maintainer, fence_verify, is never
-// granted anything, because the check runs as an administrator.
+// exempt is the scratch table on which the conformance check tests the writes that are allowed without a token. The
+// role in Maintainers is never granted anything, because the check runs as an administrator.
 var exempt = guarded{
 	table:    table{"fence_verify", "exempt"},
 	resource: "resource",

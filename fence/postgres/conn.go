@@ -131,7 +131,8 @@ func run(ctx context.Context, conn *pgx.Conn, sql string) error {
 // for the first to commit, and otherwise with 42P06 or 42710.
 var retryable = []string{"40P01", "40001", "23505", "42P06", "42710", "XX000"}
 
-// transact runs do in a transaction, up to 10 times.
+// transact runs do in a transaction. After an error whose SQLSTATE is in retryable, it tries again, for up to 10
+// attempts in all.
 func transact(ctx context.Context, conn *pgx.Conn, do func(pgx.Tx) error) error {
 	if err := useUTF8(ctx, conn); err != nil {
 		return err

@@ -26,11 +26,12 @@ type State struct {
 	Prefix   string          `json:"prefix"`
 	Level    fence.Level     `json:"level"`
 	Findings []fence.Finding `json:"findings"`
-	// Marks is the number of resources that have a mark. Least is the minimum mark, and Highest the highest mark
-	// including Least.
-	Marks   int         `json:"marks"`
+	// Marks is the number of resources that have a mark.
+	Marks int `json:"marks"`
+	// Highest is the largest of all marks, including the minimum mark.
 	Highest lease.Token `json:"highest"`
-	Least   lease.Token `json:"least"`
+	// Least is the minimum mark, which applies to every resource.
+	Least lease.Token `json:"least"`
 	// Resets holds the latest 20 resets, newest first.
 	Resets []fence.ResetRecord `json:"resets,omitempty"`
 }
@@ -155,7 +156,7 @@ func (s *Store) list(ctx context.Context, folder string, yield func(key string) 
 	return ctx.Err() // minio-go reports no error if ctx ends between two pages
 }
 
-// pointers calls yield for every resource's pointer.
+// pointers reads each object that holds a resource's mark, and calls yield with its content.
 func (s *Store) pointers(ctx context.Context, yield func(pointer) error) error {
 	return s.list(ctx, markPrefix, func(key string) error {
 		p, err := s.readPointer(ctx, key)

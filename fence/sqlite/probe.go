@@ -30,7 +30,7 @@ type Prober struct {
 // core provides the Prober's methods that are the same for all SQL databases.
 type core = sqlprobe.Core
 
-// Probe opens a database that has a guard. Run only one check at a time in a database.
+// Probe opens a database that has a guard, for a conformance check. Run only one such check at a time in a database.
 func Probe(ctx context.Context, file string) (*Prober, error) {
 	db, err := Open(file)
 	if err != nil {
@@ -65,7 +65,8 @@ func (p *Prober) create(ctx context.Context) error {
 			return err
 		}
 		script := probeSQL
-		// Under a cooperative guard alone, the scratch table has no triggers, like the application's tables.
+		// Guard the scratch table with triggers, unless the database has only a cooperative guard. The application's
+		// tables then have no triggers, and the scratch table must behave like them.
 		if !slices.Equal(registered, []string{cooperativeTable}) {
 			script += guarded{name: "highwater_verify", resource: "resource", key: []string{rowid}}.plan()
 		}

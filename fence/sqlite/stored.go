@@ -31,7 +31,8 @@ func stored(ctx context.Context, tx *sql.Tx, table string) (s sqlguard.Stored, e
 	return s, err
 }
 
-// modeOf returns the mode of an entry of fence_protected.
+// modeOf returns whether the guard of the named table rejects writes without a token (enforce), or only counts them
+// (report). name is as listed in fence_protected.
 func modeOf(ctx context.Context, tx *sql.Tx, name string) (mode fence.Mode, err error) {
 	recorded, err := hasTable(ctx, tx, "fence_watched") // guards before v0.17.0 have no fence_watched
 	if err != nil {
@@ -41,9 +42,9 @@ func modeOf(ctx context.Context, tx *sql.Tx, name string) (mode fence.Mode, err 
 	return mode, err
 }
 
-// reportingSQL returns a query that has a row if the named entry of fence_protected is in report mode. The query reads
-// the mode from the text of the entry's triggers. Without triggers it uses the table fence_watched, if recorded says
-// that this table exists.
+// reportingSQL returns a query that finds a row if the named table's guard is in report mode, in which it only counts
+// writes without a token. name is as listed in fence_protected. The query reads the mode from the text of the table's
+// triggers. Without triggers it uses the table fence_watched, if recorded says that fence_watched exists.
 func reportingSQL(name string, recorded bool) string {
 	otherwise := "0"
 	if recorded {
@@ -53,14 +54,16 @@ func reportingSQL(name string, recorded bool) string {
 		literal(countPrefix) + ")) FROM sqlite_master WHERE name IN (" + triggersOfEntry + ")), " + otherwise + ")"
 }
 
-// renamedReportingSQL has a row if a table is in report mode under an earlier name.
+// renamedReportingSQL returns a query that finds a row if table has triggers that only count writes without a token
+// (report mode). It finds those triggers even if the table has been renamed since they were installed.
 func renamedReportingSQL(table string) string {
 	return "SELECT 1 FROM sqlite_master WHERE type = 'trigger' AND tbl_name = " + literal(table) +
 		" COLLATE NOCASE AND instr(sql, " + literal(countPrefix) + ")"
 }
 
-// refusals returns SQL that makes an installation script fail if one of the options in keep is stored for the table
-// with a value other than its default. The script would otherwise reset that option.
+// refusals returns SQL that stops an installation script from resetting an option that the user wants to keep. keep is
+// the set of those options. The SQL fails if the table's guard has stored a value other than the default for any of
+// them.
 func refusals(table string, keep fence.Keep) (script string) {
 	exempts := func(kind string) string {
 		return "SELECT 1 FROM fence_exemptions WHERE name = " + literal(table) + " AND kind = " + literal(kind)

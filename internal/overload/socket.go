@@ -38,8 +38,9 @@ func (s Socket) End() (crowded bool) {
 // ReturnToHTTP hands the connection back to the HTTP server, and reports whether it did. If not, the caller must close
 // the connection.
 //
-// It first waits for the start of the next request, for up to the server's idle timeout or until ctx ends. The server
-// would treat the connection as new, and allow it only the short timeout for headers.
+// It first waits for the start of the next request, for up to the server's idle timeout or until ctx ends. Without that
+// wait, the server would close an idle connection too early: it treats the connection as new, and so applies its short
+// timeout for headers.
 func (s Socket) ReturnToHTTP(ctx context.Context) bool {
 	c := s.conn
 	c.setState(http.StateIdle)

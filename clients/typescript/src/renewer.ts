@@ -56,8 +56,9 @@ export class Renewer {
   private async renew(leases: Lease[]): Promise<void> {
     for (const lease of leases) this.renewing.add(lease);
     const grants = leases.map((lease) => lease.grant);
-    // Keep retrying until even the batch's longest-lived lease would be lost. But stop before the lease with the
-    // shortest TTL could be lost, so that a slow batch does not keep that lease from its next renewal.
+    // The request is retried until timeoutMs, which is the shorter of two limits. The first is the time until all of
+    // the batch's leases would be lost. The second, paceMs, ends before the lease with the shortest TTL could be lost,
+    // so that a slow batch does not keep that lease from its next renewal.
     const paceMs = Math.min(...grants.map(({ ttlMs }) => (DUE - MARGIN) * ttlMs), MAX_ATTEMPT_MS);
     const timeoutMs = Math.ceil(Math.min(Math.max(...grants.map(usableMs), TICK_MS), paceMs));
     const signal = this.needed ??= new Cancellation();

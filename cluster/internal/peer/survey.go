@@ -19,7 +19,7 @@ type contact struct {
 // outcome is the result of one query. The zero value is an error other than a timeout.
 type outcome struct {
 	timedOut, responded bool
-	run                 string // the run ID of the process that responded
+	run                 string // identifies the process that responded; changes when the member restarts
 }
 
 // noteOutcome records the outcome of a query, unless a later query has overtaken it.
@@ -76,9 +76,9 @@ func (p *Monitor) Survey(ctx context.Context, members member.List, timeout time.
 	return p.AllSince(members, asked)
 }
 
-// silentSince returns when the current situation began: every query of a pending member has timed out, and every member
-// in responded has responded without a restart. It returns the current time if the latest queries do not fit that
-// description.
+// silentSince returns the time since which two things have been true: every query of the members in pending has timed
+// out, and every member in responded has responded without restarting. It returns the current time if either is not
+// true of the latest queries.
 func (p *Monitor) silentSince(pending member.List, responded map[string]Status) (since time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -16,7 +16,7 @@ const automaticMark = "automatic"
 
 // HandOver waits until a follower has the whole log, then tells it to campaign. The caller must append no entries until
 // the election is over, or the follower loses the election. automatic means that no operator asked for the transfer.
-// Otherwise, the follower's Transport.Chosen is called.
+// If an operator did ask, the follower learns that through its callback Transport.Chosen.
 //
 // HandOver replaces Raft's LeadershipTransfer, which blocks forever on its second attempt at an unresponsive follower
 // (v1.7.3, leadershipTransfer). Raft then refuses every entry, even in later terms.

@@ -12,11 +12,11 @@ import (
 // violation. README.md lists the excuses.
 type excuseCounts map[string]int
 
-// excuseLine matches a worker's line about one excuse. A worker also prints the excuses that it did not use, so that an
-// excuse that no run needs is noticed.
+// excuseLine matches the line in which a simulation process says whether it has used an excuse, which is a case that
+// the checker tolerates. Unused excuses are printed too, so that an excuse that no run needs is noticed.
 var excuseLine = regexp.MustCompile(`(?m)^excuse (\S+) (true|false)$`)
 
-// add counts the excuses in one worker's output.
+// add adds to c the excuses, or tolerated violations, that one simulation process reports in its output.
 func (c excuseCounts) add(output []byte) {
 	for _, match := range excuseLine.FindAllStringSubmatch(string(output), -1) {
 		used := 0

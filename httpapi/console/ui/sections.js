@@ -72,8 +72,8 @@ export async function readableParts(error, { prefix, names }, section, signal) {
   return parts.filter((part) => !parts.some((other) => other !== part && other.endsWith('/') && part.startsWith(other)));
 }
 
-// poll returns a function to pass to run as update. That function calls load with the section's API path, and passes
-// the result to show. load may ask for a longer pause before the next update.
+// poll builds the update argument of run(). The function that it returns calls load with the section's API path, and
+// passes the result to show. load may ask for a longer pause before the next update.
 export const poll = (show, load = read) => async (section, path, signal) => {
   const { body, stale, pause } = await load(path, signal, section);
   // Show nothing after an abort. load may have caught the abort's error, and returned a result anyway.

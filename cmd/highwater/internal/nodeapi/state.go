@@ -10,9 +10,9 @@ import (
 	"github.com/highwater/highwater/internal/version"
 )
 
-// State is what the nodes' APIs say.
+// State is what the nodes report about their cluster through their APIs.
 type State struct {
-	Views map[string]wire.Cluster // each node's own view, by node ID
+	Views map[string]wire.Cluster // the cluster as each node sees it, by node ID
 	// Failures says, by node ID, why each node that is not in Views gave no view.
 	Failures map[string]string
 	// Current is the most up-to-date view, by Raft term and commit index, among the nodes that belong to a cluster. It
@@ -56,7 +56,8 @@ func (c State) Member(id string) wire.Node {
 
 func (c State) IsMember(id string) bool { return c.Member(id).ID != "" }
 
-// Serves reports whether a node responds at its address in the directory, and is a healthy member.
+// Serves reports whether a node has responded at its configured address, and is a healthy member of a cluster that has
+// a leader.
 func (c State) Serves(id string) bool {
 	return c.HasLeader() && c.Views[id].ClusterID != "" && c.Member(id).Healthy
 }

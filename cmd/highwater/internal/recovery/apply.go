@@ -10,7 +10,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// ReadFacts reads the facts for a plan from a paused cluster. The caller adds the guards' marks.
+// ReadFacts reads from a paused cluster what a recovery plan is computed from: the state of the recovery, the state of
+// the pause, and the sequences. The caller adds the guards' marks.
 func ReadFacts(ctx context.Context, c *client.Client) (facts Facts, err error) {
 	if facts.Recovery, err = c.Recovery(ctx); err != nil {
 		return facts, err
@@ -52,13 +53,13 @@ func CarryOut(ctx context.Context, c *client.Client, p *Plan) error {
 }
 
 // raisePlannedFloor raises the floor if the plan says so. The same request gives the cluster the sequences' planned
-// start values. bounded reports whether that took effect, so that the cluster now refuses any lower start.
+// start values. bounded reports whether the cluster has accepted those values, and so now refuses any lower start.
 func raisePlannedFloor(ctx context.Context, c *client.Client, p *Plan) (bounded bool, _ error) {
 	if !p.RaisesFloor {
 		return false, nil
 	}
-	// Read the state again, because the cluster ignores the request to finish if another run has finished the recovery while
-	// this run waited for confirmation.
+	// Read the recovery's state again, to learn whether the request below will take effect. The cluster can ignore that
+	// request if another run of this command has finished the recovery while this run waited for the user to confirm.
 	before, err := c.Recovery(ctx)
 	if err != nil {
 		return false, err

@@ -51,7 +51,8 @@ func (s *Config) JoinKeyWarning() string {
 	case secret == "":
 		return "neither HIGHWATER_API_KEY nor " + keyfile.Variable + " gives a join key" + effect
 	case key == nil && strings.Count(secret, ".") >= 2:
-		return "" // a workload's token cannot be verified without the network
+		// The join key looks like a JSON Web Token, which cannot be verified without the network, so do not warn.
+		return ""
 	case key == nil:
 		return "--auth-file refuses the join key in " + source + effect
 	case !key.May(auth.Admin, "*"):

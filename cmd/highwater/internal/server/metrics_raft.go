@@ -34,7 +34,7 @@ type raftSink struct {
 	metrics.BlackholeSink
 
 	mu     sync.Mutex
-	series map[string]raftSeries // by key and label values
+	series map[string]raftSeries // by metric name and label values
 }
 
 type raftSeries struct {

@@ -56,7 +56,8 @@ func askNode(ctx context.Context, endpoint string, config client.Config) survey.
 	return nodes.Ask(ctx, survey.Destination{Endpoint: endpoint})
 }
 
-// currentViews returns the most current views of each cluster that has formed.
+// currentViews returns, for each cluster that has formed, the views whose member list is the most trustworthy according
+// to [survey.Rank].
 func currentViews(views []survey.View) (best []wire.Cluster) {
 	for _, v := range views {
 		outranks := func(other survey.View) bool {

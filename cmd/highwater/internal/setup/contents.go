@@ -65,8 +65,8 @@ func (u *Update) NodeFiles(id string, before Files) Files {
 }
 
 // AccessDuring returns how to reach the nodes while they get the update's files. The result lists the new API keys
-// before the old ones, and trusts both the old and the new CAs. It does not trust the CA of another cluster
-// directory, which operator.env names in a copied directory.
+// before the old ones, and trusts both the old and the new CAs. If the cluster's directory is a copy, its operator.env
+// may still name the CA file of the original directory. The result uses the copy's own CA file instead.
 func (u *Update) AccessDuring() Access {
 	a, own := u.Access, u.c.path(certsDir, caFile)
 	if isClusterCA(a.TLS.CA) {

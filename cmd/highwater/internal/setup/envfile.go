@@ -17,7 +17,7 @@ type envFile struct {
 	path, text  string
 	assignments []assignment // positions in text, so text must be changed only through the method parse
 	exported    bool         // whether new lines begin with "export"
-	changed     []string     // the variables that set has changed, with their prefix
+	changed     []string     // the variables changed by the method set, with the prefix HIGHWATER_
 }
 
 func readEnvFile(path string) (*envFile, error) {
@@ -31,7 +31,7 @@ func newEnvFile(path, text string) *envFile {
 	return f
 }
 
-// parse replaces the file's text.
+// parse stores text as the file's content in memory, and finds the assignments in it.
 func (f *envFile) parse(text string) {
 	f.text, f.assignments = text, findAssignments(assignmentLine, text)
 }
@@ -66,7 +66,7 @@ func Variables(content []byte) map[string]string {
 	return values
 }
 
-// assignment is a variable's line. Its value is text[start:end].
+// assignment is a line that sets a variable. start and end are the byte offsets of the value in the file's text.
 type assignment struct {
 	name       string
 	start, end int
@@ -148,7 +148,7 @@ func (f *envFile) locate(a assignment) string {
 	return fmt.Sprintf("%s: line %d", f.path, 1+strings.Count(f.text[:a.start], "\n"))
 }
 
-// missingNewline returns what must follow text before another line can.
+// missingNewline returns a newline if the last line of text lacks one, and otherwise "".
 func missingNewline(text string) string {
 	if text == "" || strings.HasSuffix(text, "\n") {
 		return ""

@@ -91,8 +91,8 @@ func (u *Update) Lists(id, clusterAddr string) bool {
 	return m != nil && strings.EqualFold(m.peerAddr(), clusterAddr)
 }
 
-// missingHint is the hint for a listed node whose directory is missing. It spells out highwater init, because highwater
-// apply also shows the hint, and has no --forget.
+// missingHint is the hint for a node that is in the member list, but whose directory is missing. The hint names the
+// command that takes --forget, because highwater apply shows it too, and apply has no such flag.
 const missingHint = "restore the directory from a backup, write it again with %s=HOST, " +
 	"or, if the node was removed from the cluster, add --forget %[1]s to highwater init --update"
 
@@ -133,8 +133,8 @@ func (u *Update) planMembers(r Request) error {
 		return err
 	}
 	for _, m := range c.members {
-		// A node needs a restart if its old HIGHWATER_INITIAL_CLUSTER lacks a majority of the new members. It warns
-		// about that outdated list until it is restarted.
+		// An existing node needs a restart if it has moved, or if its old HIGHWATER_INITIAL_CLUSTER lacks a majority of
+		// the new members. With such an outdated list, the node warns of a risk of split brain until it is restarted.
 		remaining := slices.DeleteFunc(m.listed(), func(e entry) bool { return c.member(e.id) == nil })
 		if m.isNew {
 			u.Added = append(u.Added, m.ID)

@@ -20,11 +20,11 @@ type urlList struct {
 // formerURLs are the nodes' URLs before the update. Any other URL in those lists is one of two things:
 //
 //   - A load balancer, if the certificates have its host. It stays.
-//   - An orphan, which is a node whose directory is lost, and which v0.9.0 listed only by its URL. Its ID is unknown,
-//     so --forget with any ID that has no directory drops all orphans. Without such a flag, an orphan is an error.
+//   - An orphan: a node whose directory is lost. v0.9.0 listed a node only by its URL, so an orphan's ID is unknown.
+//     If --forget names any ID that has no directory, all orphans are dropped. Otherwise an orphan is an error.
 //
-// unknownIDs are the IDs of --forget that the directory does not know. If they outnumber the orphans, one must be
-// mistyped, and planURLs fails.
+// unknownIDs are the IDs in --forget that appear nowhere in the cluster's configuration. If they outnumber the orphans,
+// one must be mistyped, and planURLs fails.
 func (u *Update) planURLs(r Request, formerURLs, unknownIDs []string) error {
 	certified, lists := slices.Clone(r.Names), []urlList{{u.operator, "ENDPOINTS"}}
 	for _, m := range u.c.members {

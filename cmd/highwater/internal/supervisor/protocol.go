@@ -16,7 +16,7 @@ type order struct {
 	Job      *Job
 	OwnGroup bool // start the job in a new process group
 
-	Deadline time.Duration // the lease's deadline, on the clock of the function now
+	Deadline time.Duration // the lease's deadline, on the shared clock that now() reads
 	Stop     bool          // the lease will not be renewed again
 
 	Signal    syscall.Signal // a signal to forward, or zero

@@ -33,8 +33,8 @@ var (
 		"run highwater fence install TARGET --cooperative")
 )
 
-// Run traces a database. It returns an error only if it has added nothing; later failures are causes in the result.
-// Cancelling ctx does not prevent the removal of the triggers.
+// Run traces a database. It returns an error only if it fails before it has added any trigger. Later failures are
+// listed in Result.Causes. Cancelling ctx does not prevent the removal of the triggers.
 func Run(ctx context.Context, d Database, o Options) (Result, error) {
 	lasting := context.WithoutCancel(ctx)
 	held, err := d.lock(lasting)
@@ -63,11 +63,11 @@ func Run(ctx context.Context, d Database, o Options) (Result, error) {
 	return t.result, nil
 }
 
-// trace is one run.
+// trace holds the state of one call of [Run].
 type trace struct {
 	Database
 	ignored []string // the names of the ignored tables
-	watched []table  // the tables with triggers; a table's index gives its triggers' numbers
+	watched []table  // the tables with triggers, which are numbered by the table's position in this slice
 	before  []table  // every table that is not ignored, as listed once the triggers were in place
 	result  Result
 }

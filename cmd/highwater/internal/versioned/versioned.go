@@ -1,4 +1,5 @@
-// Package versioned reads and writes the JSON records of highwater apply and the recoveries, which have a field version.
+// Package versioned reads and writes records: the JSON documents in which highwater apply and the recovery commands
+// note their progress. Each record has its format's version in the field "version".
 package versioned
 
 import (
@@ -11,14 +12,15 @@ import (
 	"github.com/highwater/highwater/internal/textfile"
 )
 
-// Version is the format version of every record that this release writes.
+// Version is the only format version of JSON documents that [Decode] accepts, and the one that this release writes.
 const Version = 1
 
 // ErrNewer means that a record's version is above [Version]. Like every error of [Decode], its text is meant to follow the
 // record's name in a message.
 var ErrNewer = errors.New("was written by a newer release of highwater")
 
-// Decode parses a record. It rejects another version, and any field that R lacks.
+// Decode parses a JSON document into an R. It rejects a format version other than [Version], and any field that R
+// lacks.
 func Decode[R any](content []byte) (*R, error) {
 	text, err := textfile.Decode(content) // Git may have converted the line endings
 	if err != nil {

@@ -68,7 +68,7 @@ class Cluster:
         self._ordinary, self._waiting, self._polls, self._withdrawals = (Lane(self._places) for _ in range(4))
         self._unpaced = Lane(lambda: math.inf)
         self._lingering: dict[Attempt[Any], asyncio.TimerHandle] = {}
-        self._ids: dict[Pool, bytes] = {}  # the cluster ID that each route last reported
+        self._ids: dict[Pool, bytes] = {}  # the cluster ID last received from each endpoint address
         self._conflicts: set[frozenset[bytes]] = set()
 
     async def send[T](
@@ -96,10 +96,10 @@ class Cluster:
             self.waits -= request.kind == "wait"
 
     def update_routes(self) -> None:
-        """Rebuild the routes from the latest name lookups.
+        """Rebuild `routes`, which has a connection pool for each address of each endpoint, from the latest DNS lookups.
 
-        The first route of every endpoint comes before the second of any, because two addresses of a name are more
-        likely than two endpoints to lead to the same node.
+        The first address of every endpoint comes before the second address of any, because two addresses of one name
+        are more likely than two endpoints to lead to the same node.
         """
         by_slot = itertools.zip_longest(*(pool.per_address() for pool in self.endpoints))
         self.routes = [pool for pools in by_slot for pool in pools if pool]
@@ -111,8 +111,8 @@ class Cluster:
     def _lane(self, request: Request[Any]) -> Lane:
         """Return the Lane that limits how many requests of this kind are in progress.
 
-        Renewals and releases need no limit, because batching keeps them few. Withdrawing an acquire means repeating it,
-        which cannot be batched, so withdrawals have a limit of their own.
+        Renewals and releases need no limit, because batching keeps them few. Withdrawals of abandoned acquires have a
+        limit of their own, because each must resend its acquire, and that cannot be batched.
         """
         if request.kind in ("renewal", "release"):
             return self._withdrawals if request.key else self._unpaced

@@ -1,4 +1,4 @@
-"""One attempt at a request, and what its failure proves."""
+"""Sends one attempt at a request, and works out from a failure whether the request may have been applied."""
 
 import json
 from collections.abc import Callable
@@ -13,7 +13,8 @@ from .connection import Connection, Response
 from .policy import Kind, Outcome, Verdict
 from .pool import Pool
 
-# The API's longest wait, in seconds. Each attempt restarts it, so an unlimited wait keeps its queue position.
+# The longest wait that the API accepts, in seconds. An acquire can wait longer without losing its queue position,
+# because the node restarts the wait at each attempt.
 MAX_WAIT = 86400
 MAX_RETRY_AFTER = 86400
 

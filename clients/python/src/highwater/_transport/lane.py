@@ -15,7 +15,10 @@ class Lane:
         self._queue: OrderedDict[Hashable, asyncio.Future[None]] = OrderedDict()
 
     async def enter(self, call: Hashable, timeout: float) -> float:
-        """Wait until the call is admitted, and return the time taken, or `timeout`. Always call leave later."""
+        """Wait until the call is admitted, and return the seconds waited, which equal `timeout` if the wait timed out.
+
+        The caller must call `leave` later in either case.
+        """
         if not self._queue and len(self._active) < self._places():
             self._active.add(call)
             return 0

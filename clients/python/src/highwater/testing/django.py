@@ -1,4 +1,7 @@
-"""Test data for guarded tables. For fixtures and flush, add "highwater" to INSTALLED_APPS."""
+"""Lets tests write to guarded tables without a token.
+
+For Django's fixtures and its flush command to work on those tables, add "highwater" to INSTALLED_APPS.
+"""
 
 from collections.abc import Iterator
 

@@ -19,7 +19,10 @@ import org.springframework.transaction.PlatformTransactionManager;
 final class BatchJob {
   private BatchJob() {}
 
-  /** Processes the lines that a query finds, and returns the job's failures. */
+  /**
+   * Runs a job that passes each {@link Line} entity that the query finds through the processor and
+   * saves it. Returns the job's failures.
+   */
   static List<Throwable> run(
       EntityManagerFactory factory,
       UnaryOperator<Object> wrapRepository,

@@ -45,8 +45,9 @@ public final class Comparison {
   private Comparison() {}
 
   /**
-   * Prints each violation of the rule, and exits with 1 if there is one. An argument is a seed, or
-   * "simple" for the simplest application with each kind of {@link OtherSource}.
+   * Tests one generated application for each seed, prints each failed check, and exits with 1 if
+   * there is one. An argument is a seed, or "simple" for the simplest application with each kind of
+   * {@link OtherSource}.
    */
   public static void main(String[] arguments) {
     var comparison = new Comparison();
@@ -60,7 +61,7 @@ public final class Comparison {
       } else {
         long seed = Long.parseLong(argument);
         var random = new SplittableRandom(seed);
-        // Consecutive seeds cover all kinds.
+        // Choose the kind of OtherSource by the seed, so that consecutive seeds cover all kinds.
         Design design = Design.generate(random, kinds[Math.floorMod(seed, kinds.length)]);
         comparison.run("seed " + seed, design, random);
       }
@@ -90,7 +91,8 @@ public final class Comparison {
           check("a refresh", () -> on.getBean(ContextRefresher.class).refresh());
         }
         Program program = programs.get(i);
-        // This job comes last, so no earlier job should have touched the other data source.
+        // Only the last job uses the application's additional data source. Before that job runs,
+        // check that the earlier jobs have left that data source alone.
         if (program.access() == Work.Access.OTHER_SOURCE) {
           check(name + ": an unused data source", () -> otherSourceWasLeftAlone(on));
         }
@@ -107,9 +109,9 @@ public final class Comparison {
   }
 
   /**
-   * Runs one job with fencing on, alone and against competitors, and compares the results with
-   * {@code off}, its result with fencing off. If all are correct, prints the runs that succeeded,
-   * so that releases can be compared.
+   * Runs one job with fencing on, both alone and while another holder competes for its resource.
+   * Compares each result with {@code off}, the job's result with fencing off. If all are correct,
+   * prints the runs that succeeded, so that the output of two Highwater versions can be compared.
    */
   private void compare(
       String name,
@@ -118,8 +120,8 @@ public final class Comparison {
       ConfigurableApplicationContext on,
       Program.Outcome off) {
     List<Program> variants = new ArrayList<>(List.of(program.alone()));
-    // Add competitors only to a job that succeeds with fencing off. Another job may fail before the
-    // competitor gets to write.
+    // Add the variants with a competing holder only if the job succeeds with fencing off. A job
+    // that fails anyway may fail before the competing holder gets to write.
     if (off.failure() == null) {
       variants.addAll(program.contested());
       if (program.access().reliesOnTheSeal() && !program.readsLaggingReplica(design)) {
@@ -195,7 +197,8 @@ public final class Comparison {
 
   private void missingGuardIsRefusedAtStartup() {
     if (plain.url().startsWith("jdbc:mariadb:")) {
-      // On MariaDB, one guard serves all databases of the server, so none lacks a guard.
+      // Skip this check on MariaDB, where one guard serves all databases of the server, so there is
+      // no database without a guard.
       return;
     }
     try {
@@ -217,8 +220,9 @@ public final class Comparison {
   }
 
   /**
-   * Checks that a seal waits for a full connection pool. The pool stays full for longer than the
-   * client's timeout of 5 s, but not for as long as the pool's own timeout.
+   * Checks that a seal waits for a free connection while all of the pool's connections are in use.
+   * They stay in use for longer than the client's timeout of 5 s, but not for as long as the pool's
+   * own timeout.
    */
   private static void jobWaitsForAFullPool(ConfigurableApplicationContext context) {
     var pool = context.getBean("pool", HikariDataSource.class);

@@ -173,8 +173,8 @@ public final class HeldLease implements Lease {
   }
 
   /**
-   * Checks that the lease is still held, just before the caller receives it. The listener receives
-   * the lease's late renewals and its loss only after this call.
+   * Checks that the lease is still held, just before the caller receives it. Until this call,
+   * neither a late renewal nor the loss of the lease is reported to the application's listener.
    */
   void handOver() {
     synchronized (lock) {

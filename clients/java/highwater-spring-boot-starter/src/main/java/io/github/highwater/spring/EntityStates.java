@@ -66,8 +66,8 @@ final class EntityStates {
    * Reports whether the collections still hold in the database what they held when they were
    * loaded. Hibernate keeps a snapshot of the loaded content in each collection.
    *
-   * @param merging whether to include the inverse side of an association. A merge removes the
-   *     children that it does not know as orphans, but a flush does not.
+   * @param merging whether to include the inverse side of an association. A merge treats the
+   *     children that the entity lacks as orphans and removes them, but a flush does not.
    */
   boolean sameCollections(Object old, Object current, EntityPersister persister, boolean merging) {
     return sameCollections(
@@ -119,9 +119,9 @@ final class EntityStates {
       return count(rows(type, collection.getStoredSnapshot())).equals(count(rows(type, stored)));
     }
     // The application has replaced the collection object, so Hibernate's snapshot of its loaded
-    // content is gone. The inverse side of an association passes if it still has every child that
-    // is in the database. Any other collection passes only if the entity has a version column,
-    // which then detects a change.
+    // content is gone. The inverse side of an association counts as unchanged if it still has every
+    // child that is in the database. Any other collection counts as unchanged only if the entity
+    // has a version column, with which Hibernate detects a change by itself.
     return persister.isInverse() ? rows(type, old).containsAll(rows(type, stored)) : versioned;
   }
 

@@ -67,8 +67,8 @@ public final class Pool {
   }
 
   /**
-   * Sends the request on an idle connection instead, if there is one: it may still work while no
-   * new connection can be opened.
+   * Handles a failure to open a connection for a request. Sends the request on an idle connection,
+   * which may still work. If there is no idle connection, fails the request with the error.
    */
   void cannotOpen(Exchange exchange, IOException error) {
     if (idle.isEmpty()) {
