@@ -67,7 +67,8 @@ type responseBody struct {
 	Applied      string         `json:"applied"`
 }
 
-// readReply stores a response in its record. It notes a violation of the API in Detail, where Check finds it.
+// readReply stores a response in r, the history's record of the request. If the response violates the API, readReply
+// describes that in r.Detail, which [Check] later reports.
 func readReply(r *Record, got reply) {
 	if got.fromProxy(r.Status) {
 		readProxyReply(r, got)
@@ -126,7 +127,9 @@ func readGrant(r *Record, a responseBody) (valid bool) {
 		leases = []responseBody{a}
 	}
 	names := r.Names()
-	if r.Limit > 0 { // Check verifies that the resource is a slot of the pool
+	// The acquire was for a pool, so accept whichever resource was granted. [Check] later verifies that the resource is
+	// one of the pool's slots.
+	if r.Limit > 0 {
 		r.Granted, names = a.Resource, []string{a.Resource}
 	}
 	for i, l := range leases {
@@ -158,7 +161,8 @@ func readProblem(r *Record, a responseBody, got reply) {
 			r.HeldName = a.BlockedBy[0].Resource
 			expect(r, slices.Contains(r.Names(), r.HeldName), got.body)
 		}
-		// A replayed refusal names the holder at the time of the first attempt.
+		// Record the resource's current holder, unless the refusal is a replay. A replay names the holder at the time
+		// of the first attempt, which may be outdated.
 		if a.CurrentToken != 0 && !a.Replayed {
 			r.HeldHolder, r.HeldToken, r.RemainingMs = a.Holder, a.CurrentToken, a.RemainingMs
 		}

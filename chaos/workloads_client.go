@@ -19,8 +19,9 @@ import (
 // holdTTL is the shortest TTL that is promised to survive the failure of one node.
 const holdTTL = 3 * time.Second
 
-// withClient calls use repeatedly until ctx ends. A client's endpoints are fixed, so when a node changes its
-// address it cancels the call and continues with a new client. A nil transport selects the client's own.
+// withClient creates a client, and calls use with it repeatedly until ctx ends. A client's endpoints are fixed. So when
+// a node changes its address, withClient cancels the running call of use, and continues with a new client. If transport
+// is nil, the client uses its default HTTP client.
 func (w *worker) withClient(ctx context.Context, transport *http.Client, use func(context.Context, *client.Client)) {
 	for ctx.Err() == nil {
 		endpoints := w.load.Endpoints()
@@ -107,7 +108,8 @@ func (w *worker) holdSteadily(ctx context.Context) {
 	})
 }
 
-// recordHold holds a managed lease during work, and records when its context was live.
+// recordHold acquires a lease that the client renews in the background, and keeps it while work runs. It adds to the
+// history the interval in which the lease's context was not yet cancelled.
 func (w *worker) recordHold(ctx context.Context, c *client.Client, name string, work func(*client.Held) (isolated bool)) {
 	h := w.caller.history
 	r := Record{
@@ -137,7 +139,8 @@ func (w *worker) recordHold(ctx context.Context, c *client.Client, name string, 
 	h.Add(r)
 }
 
-// events follows the events of the whole load. One stream spans all reconnections, until a restore ends it.
+// events follows the cluster's event stream for the resources of all workloads. It records one stream in the history
+// across all reconnections, until a restore of the cluster ends that stream.
 func (w *worker) events(ctx context.Context) {
 	h := w.caller.history
 	request := client.EventsRequest{Prefix: w.load.Prefix}

@@ -55,12 +55,15 @@ func combine(calls []*call) (request, []lease.Operation) {
 
 // sendCalls sends calls as one batch request, and sets their results.
 //
-// It returns false if the caller should instead send each call alone, with its own retries. That happens if the batch's
-// only attempt was not applied, or if a proxy blocked every attempt. The calls stay in one batch in three cases:
+// It returns false if the caller should instead send each call alone, with its own retries. That happens if a proxy
+// blocked every attempt, or if the batch's only attempt was not applied. After an attempt that was not applied,
+// sendCalls nevertheless retries the batch in two cases:
 //
-//   - an attempt may have been applied, so the retry must be the same batch with the same idempotency key
-//   - the calls are renewals or releases, and the cluster is unavailable or overloaded
-//   - a proxy has asked for a pause with Retry-After
+//   - The calls are renewals or releases, and the cluster is unavailable or overloaded.
+//   - A proxy has asked for a pause with Retry-After.
+//
+// Once an attempt may have been applied, the calls always stay together, because the retry must be the same batch with
+// the same idempotency key.
 func (c *Client) sendCalls(ctx context.Context, calls []*call) bool {
 	r, operations := combine(calls)
 	began := c.clock.now()

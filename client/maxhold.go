@@ -8,8 +8,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// ErrMaxHold matches the [context.Cause] of a lease that has reached its MaxHold, as [lease.ErrLeaseLost] does. Unlike
-// other losses, it says that the job was too slow, and not that the cluster failed or the lease was revoked.
+// ErrMaxHold matches the [context.Cause] of a lease that has reached its MaxHold. That cause also matches
+// [lease.ErrLeaseLost]. ErrMaxHold tells a job that was too slow from a lease that was revoked, or lost to a failure of
+// the cluster.
 var ErrMaxHold = errors.New("the lease has reached its MaxHold")
 
 // maxHoldField is the Field of the errors that concern MaxHold.
@@ -18,14 +19,15 @@ const maxHoldField = "MaxHold"
 // holdLimit is the MaxHold of a lease. The zero value is no limit.
 type holdLimit struct {
 	length time.Duration
-	since  instant // the grant, or the latest progress
+	since  instant // when the lease was granted, or when Held.Progress last restarted the limit
 }
 
 func (l holdLimit) left(c clock) time.Duration {
 	if l.length == 0 {
 		return math.MaxInt64
 	}
-	return l.length + min(c.until(l.since), 0) // adding length to the instant could overflow
+	// Subtract the elapsed time from length. Computing the deadline, since + length, could overflow.
+	return l.length + min(c.until(l.since), 0)
 }
 
 // reached returns the error with which a lease's context is cancelled once its MaxHold has passed.

@@ -6,8 +6,9 @@
 // # Layers
 //
 // A file's name gives its layer. Each layer uses only itself and those listed before it, which a test enforces. From
-// base to member, each layer has a struct that embeds the previous layer's. A part of the node refers to the earliest
-// layer that it needs, and the few calls to later layers are listed in the struct upcalls.
+// base to member, each layer has a struct that embeds the previous layer's. A component, such as the snapshotter,
+// points to the struct of the earliest layer that has all it needs. The few calls to later layers are listed in the
+// struct upcalls.
 //
 //	call_*    One attempt of a request, and its frames, queues and waits
 //	base_*    Configuration, errors, goroutines, and the handles of storage, network and Raft
@@ -19,7 +20,8 @@
 //	op_*      The operations of Node
 //	the rest  Wiring, snapshots, reports and recovery
 //
-// A linearizable read waits for an entry without adding bytes to it, and is served from the resulting state.
+// A linearizable read writes nothing of its own to the log. It waits for an entry that is proposed after the read
+// arrived, and is served from the state after that entry.
 //
 // # Outcomes
 //
@@ -42,11 +44,13 @@
 // replaces part of its log (TrustLostIn). A node that starts on an empty directory has nothing to forget, so its votes
 // are trusted from the start.
 //
-// An election that needs an untrusted node waits for better logs (safety_branch.go) and skips terms
-// (internal/raftnet/trust.go), and its winner advances the token floor (lead_floor.go). A leader that is already elected
-// sends nothing to an untrusted node until a quorum without it has confirmed the term (internal/raftnet/admission.go).
-// If that leader then wins such an election, it discards the requests that it could not commit
-// (internal/raftnet/discard.go). docs/internals/restored-nodes.md gives the reasons.
+// An election that needs an untrusted node's vote may follow a restore, so it takes precautions. The candidate first
+// gives voters with more recent logs time to win (safety_branch.go), and skips terms (internal/raftnet/trust.go). The
+// winner discards the requests that it appended as an earlier leader but could not commit
+// (internal/raftnet/discard.go), and advances the token floor (lead_floor.go).
+//
+// A leader that is already elected sends nothing to an untrusted node until a quorum without that node has confirmed
+// the term (internal/raftnet/admission.go). docs/internals/restored-nodes.md gives the reasons for these rules.
 //
 // # Divergence
 //

@@ -14,10 +14,11 @@ import (
 )
 
 // confirm waits until a quorum of the voters, counting this node, has the same state as this node at index or later, as
-// their digests show. confirmed is false if the proposer stops first.
+// their digests show. confirmed is false if this node stops leading first.
 //
-// If askTrust is set, trusted reports whether the nodes of such a quorum are also sure to have everything that they
-// ever stored. If they are not, the leader must advance the floor; see lead_floor.go.
+// If askTrust is set, trusted reports whether every node of that quorum is also sure to have all entries and votes that
+// it ever stored. Otherwise a node may have been restored from an earlier copy, so the leader must advance the token
+// floor; see lead_floor.go.
 func (p *proposer) confirm(index uint64, askTrust bool) (confirmed, trusted bool) {
 	n := p.node
 	if voters := n.members().Voters(); len(voters) > 1 {

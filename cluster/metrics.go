@@ -62,7 +62,8 @@ var usageDesc = prometheus.NewDesc("highwater_api_key_usage", "State that belong
 // Describe implements prometheus.Collector.
 func (n *Node) Describe(descs chan<- *prometheus.Desc) {
 	prometheus.DescribeByCollect(n, descs)
-	descs <- usageDesc // the metric may have no series yet
+	// DescribeByCollect omits the usage metric while it has no series, so describe that metric explicitly.
+	descs <- usageDesc
 }
 
 // Collect implements prometheus.Collector.

@@ -61,9 +61,9 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 			result, err = n.verifyGrant(ctx, result)
 		}
 		if uncertain && result.Err != nil && result.Err.Reason == lease.ReasonWaitAgain {
-			// The client is to retry and keep waiting. This node may have sent the request twice, and the second
-			// attempt may hold the queue position. So treat the result as an error of this node (err), not as the end
-			// of the wait. The cleanup for err keeps the position for the client's retry.
+			// The result tells the client to retry and keep waiting. But this node may have sent the request twice, so
+			// the second attempt may still be in the queue. Move the result into err, so that the code below does not
+			// take the wait as ended. That code keeps the queue position for the client's retry.
 			err = result.Err
 		} else if uncertain && err == nil {
 			result, err = n.abandonDuplicate(ctx, how, command.Request, result)
@@ -77,8 +77,9 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 		}
 		return lease.Lease{}, result.Err
 	}
-	// If the client has gone, must wait again, or gets an unknown outcome, this response delivers no grant. The request
-	// may still be queued or granted, so it must be abandoned unless a retry takes it over.
+	// No grant is delivered if the client has gone, must retry to continue its wait, or gets an unknown outcome. In
+	// each case the request may still be queued, or may have been granted. So its queue position or lease must be
+	// abandoned, unless the client's retry takes it over.
 	var e *lease.Error
 	if ctx.Err() != nil ||
 		errors.As(err, &e) && (e.Reason == lease.ReasonWaitAgain || e.Applied == lease.AppliedUnknown) {
@@ -159,15 +160,16 @@ func (n *Node) awaitGrant(
 		}
 	}
 	select {
-	case r := <-w.ended: // the result arrived at the same moment
+	case r := <-w.ended: // prefer a result that arrived just as the wait was interrupted or timed out
 		return r, nil
 	default:
 		return fsm.Result{}, why
 	}
 }
 
-// verifyGrant asks the leader about a grant that this node has found only in its own state, which may have diverged.
-// The leader's notice usually arrives first and makes this unnecessary.
+// verifyGrant asks the leader about a grant that this node has found only in its own state, which may have diverged. It
+// is rarely needed, because the leader also sends each grant to the waiter's node, and that message usually arrives
+// first.
 func (n *Node) verifyGrant(ctx context.Context, result fsm.Result) (fsm.Result, error) {
 	grant := result.Lease
 	known, _, err := n.GetToken(ctx, grant.Token, false)
@@ -180,12 +182,14 @@ func (n *Node) verifyGrant(ctx context.Context, result fsm.Result) (fsm.Result, 
 // waitAgain returns the response that tells a client to resume its wait.
 func (n *Node) waitAgain(id lease.RequestID, begun time.Time) *lease.Error {
 	e := n.machine.Query(fsm.Places{Requests: []lease.RequestID{id}}).Places[0].Waits
-	if e == nil { // this node's state does not show the request in a queue, yet or any more
+	// If this node's state does not show the request in a queue, yet or any more, build a response with default values.
+	if e == nil {
 		e = &lease.Error{Code: lease.CodeLeaseHeld, Reason: lease.ReasonWaitAgain, Position: 1, RetryAfter: time.Second}
 	}
 	e.Detail = "the request is still queued"
 	e.Procedure = "retry with the same idempotency key within 5 s to keep the queue position"
-	// Report the longer of the two waiting times, because the state machine counts only up to its last entry.
+	// The state machine's waiting time (e.Waited) counts only up to its last entry, so report the time that this
+	// attempt has taken if that is longer.
 	e.Waited = max(e.Waited, time.Since(begun))
 	return e
 }
@@ -234,9 +238,9 @@ func (n *Node) abandonDuplicate(ctx context.Context, how request, id lease.Reque
 		if _, err := n.write(ctx, fsm.Abandon{Request: id}); err != nil {
 			return fsm.Result{}, n.failure(ctx, errNoResponse, true)
 		}
-		// A duplicate attempt has just been abandoned. If result has a lease, that lease has ended, so report an
-		// unknown outcome instead of the grant. Either the lease ended before the duplicate attempt queued, or this
-		// node's state was wrong and the Abandon has just ended it.
+		// The Abandon has ended whatever this request held. So if result is a grant, its lease no longer exists, and
+		// the client gets an unknown outcome instead. Either that lease had ended before the second attempt queued, or
+		// this node's state was wrong about the duplicate, and the Abandon has ended the lease.
 		if result.Err == nil {
 			return fsm.Result{}, n.failure(ctx, errUnconfirmedGrant, true)
 		}

@@ -42,7 +42,8 @@ type snapshotter struct {
 	pending    atomic.Int64 // the log's growth since the last snapshot, in bytes; see snapshotBytes
 	operations atomic.Int64 // operations applied since the last snapshot
 	lastSize   atomic.Int64 // bytes in the last snapshot
-	catchingUp atomic.Bool  // a follower may still need the log after a snapshot that it was sent
+	// catchingUp is set while a follower that was sent a snapshot may still need the log entries that follow it.
+	catchingUp atomic.Bool
 	wake       task.Signal
 	counted    atomic.Uint64 // the log index up to which mostly empty segments have been counted
 }
@@ -98,11 +99,12 @@ func (s *snapshotter) run() {
 			err = n.await(n.ctx, n.raft.Load().Snapshot())
 		}
 		if n.ctx.Err() != nil {
-			return // keep Snapshots.Exclusive locked: Raft may still be writing the snapshot
+			// The node is stopping. Leave Snapshots.Exclusive locked, because Raft may still be writing the snapshot.
+			return
 		}
 		n.store.Snapshots.Exclusive.Unlock()
 		if err != nil {
-			// Raft has logged the cause. Retry after some more entries.
+			// The snapshot has failed, and Raft has logged why. Try again after some more entries.
 			s.pending.Add(snapshotBytes * 3 / 4)
 		} else if meta, _ := n.store.Snapshots.Newest(); meta != nil {
 			s.lastSize.Store(meta.Size)
@@ -134,9 +136,9 @@ func (s *snapshotter) bytesToKeep() int64 {
 	if !s.catchingUp.Swap(false) {
 		return trailingBytes
 	}
-	// A follower was catching up from a snapshot, so keep a longer log behind the snapshot that is being taken. If a
-	// follower still responds as unhealthy, keep a longer log behind the next snapshot too. The longer log is kept this
-	// time even if all followers are healthy, because a follower reports healthy a little before it is current.
+	// A follower was recently catching up from a snapshot, so keep a longer log this time. Do that even if all
+	// followers are healthy now, because a follower reports healthy a little before it is current. If a follower is
+	// still unhealthy, set catchingUp again, so that the next snapshot also keeps a longer log.
 	for _, m := range n.members().Without(n.cfg.NodeID) {
 		if status, responds := n.peers.Recent(m); responds && !status.Healthy && n.leader.current().self {
 			s.catchingUp.Store(true)
@@ -192,8 +194,8 @@ func (s confirmedSnapshot) Persist(sink raft.SnapshotSink) error {
 // confirmed reports whether another voter has computed the same state as the snapshot's. It keeps waiting while this
 // node applies entries, because a node that lags can compare digests only once it has caught up.
 //
-// While a node takes its own snapshot, it refuses snapshots from the leader. confirmed gives up at the first such
-// refusal, because the leader doubles its pause before the next attempt after each one, up to 10 s.
+// It gives up as soon as the leader tries to send this node a snapshot. This node must refuse the leader's snapshot
+// while it takes its own, and each refusal doubles the leader's pause before the next attempt, up to 10 s.
 func (s confirmedSnapshot) confirmed() bool {
 	n := s.node
 	others := n.members().Voters().Without(n.cfg.NodeID)

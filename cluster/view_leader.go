@@ -29,7 +29,7 @@ func (l *leaderView) known() bool { return l.id != "" }
 
 func (l *leaderView) same(o *leaderView) bool { return l.id == o.id && l.term == o.term }
 
-// viewLayer adds what a node knows of the leader, and of how current its state is.
+// viewLayer extends baseLayer with what this node knows about the leader, and about how current its own state is.
 type viewLayer struct {
 	baseLayer
 	leader    leaderWatch
@@ -75,7 +75,7 @@ func (w *leaderWatch) run() {
 	}
 }
 
-// observe updates the view from Raft.
+// observe reads from Raft who leads, and stores the result in w.view.
 func (w *leaderWatch) observe() {
 	n := w.node
 	w.mu.Lock()
@@ -112,8 +112,8 @@ func (w *leaderWatch) observe() {
 	w.node.up.observed(w.current())
 }
 
-// forget replaces the view with one that has no leader. The node's context must be done, so that no
-// observation replaces that view.
+// forget sets w.view to say that no leader is known. Call it only after the node's context is done, because observe
+// could otherwise overwrite w.view again.
 func (w *leaderWatch) forget() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

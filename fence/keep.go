@@ -7,14 +7,16 @@ package fence
 // option is stored with a value other than its default, the script fails before it changes anything.
 type Keep uint
 
-// Each of these constants keeps the field of [TableOptions] that it is named after.
+// Each constant names a field of [TableOptions], for which a reinstallation then uses the earlier installation's value.
 const (
 	KeepMode Keep = 1 << iota
 	KeepOperations
 	KeepColumns
 	KeepAllowInsert
 	KeepMaintainers
-	KeepWriters // only PostgreSQL stores a table's writers; the other guards never remove a writer
+	// KeepWriters keeps the roles that may present tokens. It matters only for PostgreSQL, which stores those roles for
+	// each table. The other guards never take that permission away in a reinstallation.
+	KeepWriters
 	KeepLockTimeout
 	KeepNoEvict
 )

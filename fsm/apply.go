@@ -82,10 +82,12 @@ func (s *State) execute(c Command) Result {
 		return Result{Err: full}
 	}
 	r := s.run(c, t.level)
-	// Return without storing the result under the idempotency key in two cases. The first is a temporary error, which a
-	// retry might not get. The second is a caller at its limit of idempotency keys, whose command ran only because it
-	// just renews or removes state. Its result is stored only if a retry needs it, and a failed command, or a batch of
-	// renewals and releases, can safely run again.
+	// Do not store the result under the idempotency key in two cases:
+	//
+	//   - The result is a temporary error, which a retry might not get.
+	//   - The caller is at its limit of idempotency keys (full), and a retry can safely run the command again. That
+	//     holds for a failed command, and for a batch. A batch has only renewals and releases here, because a caller at
+	//     the limit may only renew or remove state.
 	if !isFinal(r) || full != nil && (r.Err != nil || r.Batch != nil) {
 		return r
 	}

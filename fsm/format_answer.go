@@ -7,22 +7,26 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// The kinds of answers that nodes forward to each other. Numbers are never reused.
+// The first byte of an encoded [Answer], the result of a query that one node sends to another. Numbers are never
+// reused.
 const (
 	answerError = 1
-	answerData  = 2 // leases, waiters, sequences, sessions, token, floor, index, flags
+	// answerData is a successful result. It is followed by the leases, waiters, sequences, sessions, token, floor,
+	// index and flags, in that order.
+	answerData = 2
 	// answerPool is answerData with each waiter's Limit after that waiter. It is used only if a request waits for a
 	// pool, and exists since levelPools.
 	answerPool = 3
 )
 
-// The flags of an answer.
+// The bits of the flags field, which ends an encoded [Answer].
 const (
 	answerMore          = 1
-	answerTokenRestored = 2 // since LevelRestored
+	answerTokenRestored = 2 // encodes Answer.Token.Restored; exists since LevelRestored
 )
 
-// AppendAnswer encodes a, except for the fields that only local queries set, and the Start of sequences.
+// AppendAnswer appends the encoding of a query's result to dst. It omits the fields that only local queries set, and
+// the field Start of each sequence.
 func AppendAnswer(dst []byte, a Answer) []byte {
 	w := writer(dst)
 	if a.Err != nil {
@@ -59,7 +63,7 @@ func answerKind(waiters []lease.Waiter) byte {
 	return answerData
 }
 
-// DecodeAnswer decodes exactly one answer.
+// DecodeAnswer decodes a query's result that [AppendAnswer] has encoded. b must contain nothing else.
 func DecodeAnswer(b []byte) (Answer, error) {
 	r := reader{b: b}
 	var a Answer

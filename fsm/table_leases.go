@@ -13,7 +13,7 @@ import (
 
 // leaseTable stores the live leases. Reading one returns a copy.
 type leaseTable struct {
-	byToken    packed.Map                  // the records
+	byToken    packed.Map                  // each encoded liveLease, by its token
 	byResource packed.Map                  // the token of each held resource
 	byDeadline packed.Map                  // a set of deadlineKey values; omits leases on a session
 	heldSlots  btree.Map[string, *slotSet] // a cache of each pool's held slots; see cacheSlot

@@ -20,8 +20,9 @@ type precondition struct {
 	replace func(version string) []byte // returns the body with another resource version
 }
 
-// findPrecondition finds the precondition in a body: an object, a patch or the options of a delete, encoded as
-// Protobuf, JSON or YAML. Encoding the body again cannot fail, because it was decoded.
+// findPrecondition returns the resource version that a Kubernetes request's body requires. The body is an object, a
+// patch or the options of a delete, encoded as Protobuf, JSON or YAML. The result's replace function returns no error,
+// because a body that was decoded can always be encoded again.
 func findPrecondition(body []byte) precondition {
 	if envelope, ok := bytes.CutPrefix(body, []byte(protobufPrefix)); ok {
 		return protobufPrecondition(envelope)
@@ -68,8 +69,9 @@ func findPrecondition(body []byte) precondition {
 	return p
 }
 
-// protobufPrecondition is findPrecondition for Protobuf. It needs no schema: every object has its metadata in field 1,
-// and an appended field overrides an earlier one.
+// protobufPrecondition returns the resource version that a request's Protobuf body requires. It needs no schema,
+// because every Kubernetes object has its metadata in field 1. To replace the version, it appends the field again,
+// because in Protobuf a later value overrides an earlier one.
 func protobufPrecondition(data []byte) (p precondition) {
 	var envelope runtime.Unknown
 	var object metav1.PartialObjectMetadata

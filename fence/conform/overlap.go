@@ -27,8 +27,8 @@ func (r *run) overlaps() {
 		return
 	}
 	if err := pending.Abort(r.ctx); errors.Is(err, errors.ErrUnsupported) {
-		// This target cannot undo B's aborted write: the mark stays raised, and on some targets B's value stays too.
-		// Read that state, so that it is not later reported as an unexpected change.
+		// The store cannot undo the aborted write with the newer token b: the mark stays raised, and in some stores the
+		// written value stays too. Read that state, so that it is not later reported as an unexpected change.
 		r.observe(resource)
 		r.expectRejection(caseAbortedWrite, path, "A writes, after B began, raised the mark and gave up", resource, a)
 		a, b = r.acquirePair(resource, "")
@@ -108,7 +108,8 @@ func (r *run) sealDuringWrite(t Opener, number int, a, b fence.Token) {
 	}
 	after, want := r.observe(a.Resource), writtenBy(b, value)
 	seen, ok := "B waited", sealErr == nil && commitErr == nil && after.matches(want)
-	// The guard may evict A if its commit is slow, as it would a stalled holder. A's value must then be absent.
+	// If the write with token a is slow to commit, the guard may evict it like a stalled holder. That is allowed,
+	// provided that its value was not stored.
 	if sealErr == nil && errors.Is(commitErr, fence.ErrEvicted) {
 		ok = after.matches(writtenBy(b, before.value))
 	} else if overtook {

@@ -46,7 +46,7 @@ func (c Remote) Mark(ctx context.Context, resource string) (fence.Mark, error) {
 
 // Raise makes the proxy reject tokens below to for a resource, or for all resources if the name is empty. It never
 // lowers a mark, and returns how many it raised. If a request with an older token may still be in flight, the marks are
-// raised and the error is fence.ErrBusy. It needs Key.
+// raised and the error is fence.ErrBusy. c.Key must hold the proxy's admin key.
 func (c Remote) Raise(ctx context.Context, resource string, to lease.Token) (int64, error) {
 	var result raiseResult
 	if err := c.do(ctx, http.MethodPost, raisePath, raiseBody{resource, to}, &result); err != nil {
@@ -58,15 +58,17 @@ func (c Remote) Raise(ctx context.Context, resource string, to lease.Token) (int
 	return result.Raised, nil
 }
 
-// Above returns the marks that are larger than limit, including the minimum mark. It needs Key.
+// Above returns the marks that are larger than limit, including the minimum mark. c.Key must hold the proxy's admin
+// key.
 func (c Remote) Above(ctx context.Context, limit lease.Token) ([]fence.NamedMark, error) {
 	var list markList
 	err := c.do(ctx, http.MethodGet, abovePath+"?limit="+limit.String(), nil, &list)
 	return list.Marks, err
 }
 
-// Reset records a reset and lowers its marks. It returns the marks that it lowered, even with fence.ErrBusy, which
-// means that a request with one of the marks is in flight. It needs Key.
+// Reset lowers the marks that r lists, and the proxy keeps a [fence.ResetRecord] of the change. It returns the marks
+// that it lowered, even if the error is fence.ErrBusy. That error means that a request with one of the listed tokens is
+// in flight. c.Key must hold the proxy's admin key.
 func (c Remote) Reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, error) {
 	var list markList
 	err := c.do(ctx, http.MethodPost, resetPath, resetBody(r), &list)

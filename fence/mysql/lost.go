@@ -13,7 +13,7 @@ import (
 const isGuarding = `LEFT(TRIGGER_NAME, 6) = 'fence_'
        AND (INSTR(ACTION_STATEMENT, 'CALL fence.check_row(') OR INSTR(ACTION_STATEMENT, 'CALL fence.report_row('))`
 
-// leftoversSQL lists the tables that have the guard's triggers, registered or not.
+// leftoversSQL lists the tables that have the guard's triggers, whether or not fence.protected lists them as guarded.
 const leftoversSQL = `SELECT DISTINCT CONCAT(EVENT_OBJECT_SCHEMA, '.', EVENT_OBJECT_TABLE)
       FROM information_schema.TRIGGERS WHERE ` + isGuarding
 

@@ -21,7 +21,8 @@ const (
 	updateLast = "UPDATE fence_verify.probe SET value = {v}" + last
 )
 
-// writePaths returns the paths for a server, which may allow LOAD DATA LOCAL.
+// writePaths returns the different ways of writing a row, such as INSERT or REPLACE, that the conformance check tries
+// against the guard. localInfile says whether the server allows LOAD DATA LOCAL.
 func writePaths(localInfile bool) []sqlprobe.Path {
 	paths := []sqlprobe.Path{
 		sqlprobe.SQL("insert", "INSERT "+insertNext),
@@ -60,8 +61,8 @@ func updateInScript(ctx context.Context, tx sqlprobe.Tx, resource, value string)
 	return 1, err
 }
 
-// loadPath returns a write path that runs LOAD DATA with a file of one row. The row's column n is the resource's
-// highest n plus step.
+// loadPath returns a way of writing to the conformance check's table with LOAD DATA, from a file of one row. The new
+// row's number (column n) is step more than the highest number among the resource's existing rows.
 func loadPath(name, mode string, step int64) sqlprobe.Path {
 	write := func(ctx context.Context, tx sqlprobe.Tx, resource, value string) (int64, error) {
 		var n int64

@@ -17,10 +17,11 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Prune removes old marks while writers continue. It needs SELECT, INSERT, UPDATE and DELETE on the database fence,
-// and evicts nobody. After an error, the guard is consistent and Prune can be called again.
+// Prune removes old marks while writers continue. It needs SELECT, INSERT, UPDATE and DELETE on the database fence, and
+// evicts nobody. After an error, the guard is consistent and Prune can be called again.
 //
-// Marks belong to the server. If db has a default database, Prune refuses while another has a guarded table.
+// All databases of a server share the same marks. So if db has a default database, Prune refuses to run while another
+// database has a guarded table.
 func Prune(ctx context.Context, db *sql.DB, p fence.Prune) (result fence.Pruned, err error) {
 	timeout, err := prune.Timeout(p)
 	if err != nil {

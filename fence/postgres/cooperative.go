@@ -28,8 +28,8 @@ func (o InstallOptions) cooperativeSQL() string {
 	return fmt.Sprintf("SELECT fence._install_cooperative(%s, %s)", array(o.Writers), evict)
 }
 
-// readCooperative sets r.Cooperative and adds the findings about a cooperative guard. It returns the best level that
-// the database can have.
+// readCooperative sets r.Cooperative and adds the findings about a cooperative guard. It returns the strongest
+// enforcement level that the database can have, which other findings can still lower.
 func (r *Inspection) readCooperative(ctx context.Context, tx pgx.Tx) (fence.Level, error) {
 	if err := tx.QueryRow(ctx, isCooperativeSQL).Scan(&r.Cooperative); err != nil || !r.Cooperative {
 		return fence.LevelEnforced, err

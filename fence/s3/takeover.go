@@ -7,17 +7,19 @@ import (
 	"slices"
 )
 
-// A conditional write has no queue: a holder that is close to the service can replace the pointer between every read
-// and write of a distant successor. A successor that has lost a race therefore announces its token in fence.json, which
-// every write reads anyway. An announced token counts as the resource's mark, so the old holder stops.
+// Each resource has a pointer, an object with its mark and the key of its content, which is replaced by conditional
+// writes. Those writes have no queue. An old holder with a low latency to S3 can therefore replace the pointer between
+// every read and write of a slower successor. So a successor that has lost a race announces its token in fence.json,
+// which every write reads anyway. An announced token counts as the resource's mark, so the old holder stops.
 
-// maxAnnounced limits the tokens that new holders can announce in fence.json at one time. It keeps that object within
-// maxPointer bytes, even with the longest resource names.
+// maxAnnounced limits the entries of Announced in fence.json, which lists the tokens of new holders that have not yet
+// managed to raise their resource's mark. It keeps fence.json within maxPointer bytes, even with the longest resource
+// names.
 const maxAnnounced = 16
 
 // announce stores a new holder's token in fence.json, so that writers reject the resource's older tokens even before
-// its pointer has the new mark. A failure is ignored: the caller still competes for the pointer, only without this
-// help.
+// the object that holds its mark has been updated. A failure is ignored: the caller still tries to update that object,
+// but the old holder's writes can then delay it.
 func (s *Store) announce(ctx context.Context, resource string, token int64) {
 	_, _ = s.modify(ctx, guardKey, func(guard *pointer) bool {
 		if guard.etag == "" || guard.Announced[resource] >= token {
@@ -40,8 +42,8 @@ func (s *Store) announce(ctx context.Context, resource string, token int64) {
 	})
 }
 
-// withdraw removes the token that a new holder has announced for a resource from fence.json, unless it exceeds reached,
-// the mark that the resource's pointer now has. A failure is ignored, because the next write tries again.
+// withdraw undoes announce: it removes a resource's token from fence.json, once the resource's own mark has caught up.
+// reached is that mark, and a larger token stays. A failure is ignored, because the next write tries again.
 func (s *Store) withdraw(ctx context.Context, resource string, reached int64) {
 	_, _ = s.modify(ctx, guardKey, func(guard *pointer) bool {
 		token, ok := guard.Announced[resource]

@@ -20,14 +20,15 @@ type guarded struct {
 // rowid is the key of every table except those WITHOUT ROWID.
 const rowid = "_rowid_"
 
-// hasMarkSuffix ends a trigger's error message, to explain why --allow-insert did not exempt a row. Triggers from
-// before v0.4.0 lack it, and are still valid.
+// hasMarkSuffix ends a trigger's error message, to explain why an inserted row needs a token despite --allow-insert.
+// Triggers from before v0.4.0 lack it, and are still valid.
 const hasMarkSuffix = "; its name has a mark in fence_high_water, or is null"
 
-// triggers returns the table's triggers. BEFORE triggers stop a change that could not be undone. AFTER triggers check
-// the final row, including the effects of defaults and other triggers.
+// triggers returns the table's triggers. BEFORE triggers check the old row, and stop the statement before it has
+// changed anything. AFTER triggers check the final row, including the effects of defaults and other triggers.
 //
-// The expression is evaluated on the stored row in a subquery, so that its names can refer only to columns.
+// The expression that gives a row's resource name (g.resource) is evaluated on the stored row in a subquery, so that
+// its identifiers can refer only to columns.
 //
 // exempt names the triggers that the table must not have, because their operation needs no token.
 func (g guarded) triggers() (all []object, exempt []string) {

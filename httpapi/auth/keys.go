@@ -188,7 +188,7 @@ type Keys struct {
 	old  atomic.Bool
 
 	loaded   atomic.Pointer[contents]
-	verifier Verifier // if nil, no token is accepted
+	verifier Verifier // verifies workload identity tokens; if nil, all such tokens are rejected
 }
 
 // Old reports whether the loaded keys are outdated, because the file is invalid or unreadable. A key that was removed

@@ -1,4 +1,5 @@
 package launcher
 
-// DirsOf returns where a disk is mounted, and where the file with its ext4 is. below is empty for a tmpfs.
+// DirsOf returns the directory where a disk is mounted (dir), and the directory that holds the disk's ext4 image file
+// (below). below is empty for a tmpfs, which has no image.
 func DirsOf(d *Disk) (dir, below string) { return d.dir, d.below }

@@ -26,9 +26,10 @@ export class WaitLimit {
   }
 
   /**
-   * Reports whether a waiting acquire should queue again, because the error came before its time was up. A node drops a
-   * waiter that is not resent in time, and responds with LeaseHeld. Once the waiter was `dropped`, TooBusy counts too:
-   * an overload that refused the resends can refuse the new acquire too.
+   * Reports whether a waiting acquire should queue again, because `error` came before its time was up. That applies to
+   * LeaseHeld, with which a node drops a waiter that was not resent in time. `dropped` says that the previous try ended
+   * that way. TooBusy is then also a reason to queue again, because the overload that refused the resends can refuse
+   * the new acquire as well.
    */
   cutShortBy(error: unknown, dropped = false): boolean {
     return (error instanceof LeaseHeld || (dropped && error instanceof TooBusy)) && this.leftMs() > SLACK_MS;
@@ -50,8 +51,9 @@ export class Acquirer {
   }
 
   /**
-   * Acquires a lease with a wait. The acquire joins the cluster's queue once the client's limit on waiting acquires
-   * admits its ticket. If the time limit passes first, it is sent once without a wait.
+   * Acquires a lease with a wait. The client lets only a limited number of acquires wait at the cluster, so this
+   * acquire first waits inside the client until `ticket` is admitted. If `limit` runs out before that, the acquire is
+   * sent once without a wait.
    */
   async waitInTurn(wanted: api.Acquisition, ticket: Ticket, limit: WaitLimit, signal: Signal): Promise<api.Grant> {
     try {
@@ -82,8 +84,9 @@ export class Acquirer {
   }
 
   /**
-   * Acquires a grant, or rejects with LeaseLost if the grant cannot be used. After a waiting acquire has succeeded, its
-   * other attempts stay open until the signal aborts.
+   * Acquires a lease, and renews it at once if that is already due. Rejects with LeaseLost if the lease is lost before
+   * that renewal succeeds. A waiting acquire may have been sent to several nodes. After one has granted it, the
+   * requests to the others stay open until `signal` aborts.
    */
   async acquire(wanted: api.Acquisition, waitMs: number, signal: Signal): Promise<api.Grant> {
     const request = api.acquire(wanted, waitMs), limit = new WaitLimit(waitMs);

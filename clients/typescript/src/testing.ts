@@ -19,7 +19,10 @@ import * as validate from "./validate.js";
 export class TestClient extends Client {
   private readonly rivals = new Map<string, Lease>();
 
-  /** Ends a resource's lease and minimum hold now, and grants it to the first waiter. Throws if it has neither. */
+  /**
+   * Ends a resource's lease and minimum hold now, and grants the resource to its first waiter. Throws if the resource
+   * has neither a lease nor a minimum hold.
+   */
   revoke(name: string): void {
     this.tell(name, this.memory.revoke(validate.name("resource", name)));
   }

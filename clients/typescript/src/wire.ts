@@ -4,7 +4,10 @@
 import { channel } from "node:diagnostics_channel";
 
 export interface Progress {
-  /** The number of attempts that the HTTP library has accepted, and whose sending it will therefore report. */
+  /**
+   * The number of the request's attempts for which the client can tell whether they were sent. An attempt counts once
+   * fetch or node:http has created its HTTP request.
+   */
   observed: number;
   /**
    * Whether fetch has reported any attempt of this request on the diagnostics channels. If so, it reports every attempt

@@ -41,7 +41,8 @@ func (t *Transport) Refuses(term uint64) bool {
 // brings that summary up to Raft's commit index.
 func (t *Transport) history() member.History {
 	if r := t.raft(); r != nil {
-		_ = t.store.Commit(r.CommitIndex()) // a failed write stops the node
+		// Ignore the error, because a failed write to the store stops the node anyway.
+		_ = t.store.Commit(r.CommitIndex())
 	}
 	return t.store.History()
 }

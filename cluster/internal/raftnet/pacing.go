@@ -12,7 +12,8 @@ const (
 	// between minAppendBytes and maxAppendBytes.
 	minAppendBytes = 256 << 10
 	maxAppendBytes = 16 << 20
-	// slowestLink is the rate, in bytes per second, that a deadline allows for. One entry can exceed a MiB.
+	// slowestLink is the speed, in bytes per second, of the slowest supported network link. A request's deadline is
+	// extended by the time that its bytes take at this speed, because even one entry can exceed a MiB.
 	slowestLink = 128 << 10
 )
 
@@ -61,7 +62,8 @@ func (l pacedLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Co
 	return &pacedConn{Conn: conn}, nil
 }
 
-// pacedConn is used by one RPC at a time, which sets a deadline before it writes.
+// pacedConn is a connection that extends its deadline according to the size of each write. It is used by one RPC at a
+// time, which sets a deadline before it writes.
 type pacedConn struct {
 	net.Conn
 	deadline time.Time

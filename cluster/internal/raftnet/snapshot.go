@@ -36,7 +36,9 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress,
 	if err := t.checkTerm(req.Term); err != nil {
 		return err
 	}
-	req.Peers, _ = json.Marshal(t.history()) // cannot fail; Raft reads this field only in snapshots of version 0
+	// Send the summary of this node's committed entries, with which the follower detects a diverged log. The field
+	// Peers is free for that, because Raft reads it only in snapshots of version 0. Marshal cannot fail.
+	req.Peers, _ = json.Marshal(t.history())
 	ctx, stop := context.WithCancel(t.ctx)
 	sending := &transfer{data: data}
 	sending.readAt.Store(time.Now())
@@ -56,7 +58,7 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress,
 type transfer struct {
 	data   io.Reader
 	readAt task.Value[time.Time]
-	sent   atomic.Bool // all data has been read
+	sent   atomic.Bool // the connection has taken all of the snapshot's data
 }
 
 func (s *transfer) Read(p []byte) (int, error) {
@@ -131,10 +133,11 @@ func (t *Transport) install(rpc raft.RPC, req *raft.InstallSnapshotRequest) bool
 	var responded bool
 	result, err := t.store.Snapshots.Install(req.LastLogIndex, req.LastLogTerm, func() bool {
 		if r := t.raft(); r != nil && req.Term >= r.CurrentTerm() {
-			// The snapshot replaces the log, and may lack entries that this node once had, so the node stops being
-			// trusted (sure of its log). Also record the entries around each large jump in the terms of the sender's
-			// log, which nodes compare to detect diverged logs. The snapshot does not show those jumps, so the sender
-			// lists them in the request.
+			// The snapshot replaces the log, and may lack entries that this node once had. So the node is no longer
+			// sure to have everything that it ever stored, and stops being trusted.
+			//
+			// Nodes detect diverged logs by comparing the entries before and after each large jump in terms. A snapshot
+			// does not show those entries, so the sender lists them in the request, and this node stores that list.
 			t.trust.lostIn.Store(req.Term)
 			covered := slices.DeleteFunc(historyIn(req), func(e member.Entry) bool { return e.Index > req.LastLogIndex })
 			if t.store.Commit(0, covered[:len(covered)-1]...) != nil {
@@ -145,11 +148,12 @@ func (t *Transport) install(rpc raft.RPC, req *raft.InstallSnapshotRequest) bool
 		return response.Error != nil
 	})
 	if responded {
-		_ = t.store.TrimHistory() // a failed write stops the node
+		// Ignore the error, because a failed write to the store stops the node anyway.
+		_ = t.store.TrimHistory()
 	}
 	switch {
 	case err != nil:
-		reject(rpc, err) // the leader retries
+		reject(rpc, err) // the installation has failed; the leader will send a snapshot again
 	case !responded:
 		return false
 	case result.Covered:

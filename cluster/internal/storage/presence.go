@@ -78,7 +78,7 @@ func (s *Store) CheckPresent() error {
 		if (errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)) && s.Snapshots.newestDir.Load() == newest {
 			if durable.MakeDir(s.Snapshots.dir) == nil {
 				if newest == nil {
-					return nil // the directory had no snapshot
+					return nil // the missing directory had no snapshot, so recreating it has repaired everything
 				}
 				s.replaceCorrupt(path, err)
 			}

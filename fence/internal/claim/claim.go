@@ -45,7 +45,7 @@ func (s *Set) End() {
 	s.tokens = nil
 }
 
-// add changes the count of t, and returns it.
+// add adds delta to the number of this process's open transactions that have presented t, and returns the new number.
 func add(t Token, delta int) int {
 	mu.Lock()
 	defer mu.Unlock()
@@ -58,8 +58,8 @@ func add(t Token, delta int) int {
 	return n
 }
 
-// Unsealed adds the advice to seal to cause, the driver's error after a token timed out behind another transaction of
-// the same lease.
+// Unsealed wraps cause with the advice to seal the lease first. cause is the driver's error when presenting a token has
+// timed out behind another transaction of the same lease.
 func Unsealed(cause error) error {
 	return fmt.Errorf("seal the lease before you run its transactions in parallel: %w", cause)
 }

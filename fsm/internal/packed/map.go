@@ -9,7 +9,9 @@ import (
 // copied, only one of the two may be used; see Freeze.
 type Map struct {
 	MapView
-	epoch uint64 // nodes of earlier epochs are shared with frozen views
+	// epoch counts the calls of Freeze. A node from an earlier epoch may be shared with a view that Freeze has
+	// returned, and must be copied before it is changed.
+	epoch uint64
 }
 
 // MapView reads a Map.
@@ -130,8 +132,8 @@ func (m *Map) Freeze() MapView {
 	return m.MapView
 }
 
-// own returns the node at *at, after replacing it with a copy if a frozen view shares it. The copy can share the page's
-// data, because data is only appended to.
+// own makes the node at *at safe to change, and returns it. If a view from Freeze may share the node, own first
+// replaces it with a copy. The copy can share the buffer of keys and values, because that buffer is only appended to.
 func (m *Map) own(at **node) *node {
 	if (*at).epoch != m.epoch {
 		*at = (*at).clone(m.epoch)
@@ -171,7 +173,8 @@ func (m *Map) tryAppend(key string, value []byte) bool {
 	leaf.slots = append(leaf.slots, leaf.write(key[leaf.prefixLen:], value))
 	leaf.count++
 	for n := m.root; n != leaf; n = n.children[len(n.children)-1] {
-		n.count++ // safe: the leaf is not shared with a frozen view, so neither are its ancestors
+		// The ancestors can be changed in place: no view from Freeze shares the leaf, so none shares its ancestors.
+		n.count++
 	}
 	return true
 }
@@ -210,8 +213,9 @@ func (n *node) addChild(i int, bound string, child *node) {
 	n.children = slices.Insert(n.children, i+1, child)
 }
 
-// split divides child i, which must not be shared with a frozen view. The last node of a level is divided near its end,
-// so that ascending keys leave nearly full nodes behind.
+// split divides child i, which must not be shared with a view that Freeze has returned. If last is set, the child is
+// the rightmost node of its level. It is then divided near its end, so that ascending keys leave nearly full nodes
+// behind.
 func (n *node) split(i int, last bool) {
 	left, right := n.children[i], &node{epoch: n.epoch}
 	size := len(left.slots)
@@ -268,7 +272,7 @@ func (m *Map) delete(n *node, key string, last bool) (old Record, found bool) {
 func (m *Map) rebalance(n *node, i int) {
 	bound := max(i-1, 0) // the index of the key that separates child i from its neighbour
 	switch child := n.children[i]; {
-	case len(n.children) == 1: // if the only child is empty, n's parent removes n
+	case len(n.children) == 1: // an only child stays; if it is empty, n is empty too, and n's parent removes n
 	case child.count == 0:
 		n.remove(bound)
 		n.children = slices.Delete(n.children, i, i+1)

@@ -12,7 +12,7 @@ package stdlog
 
 import (
 	"log"
-	_ "log/syslog" // imported for the order of initialization
+	_ "log/syslog" // makes Go initialize this package after capnslog; see the package comment
 
 	"github.com/highwater/highwater/cluster/internal/storage/stdlog/saved"
 )

@@ -55,7 +55,8 @@ type guard interface {
 	raise(ctx context.Context, resource string, to lease.Token) (int64, error)
 	// above lists the stored marks that are larger than limit, including the minimum mark.
 	above(ctx context.Context, limit lease.Token) ([]fence.NamedMark, error)
-	// reset lowers marks, records the reset, and returns the marks that it lowered.
+	// reset lowers the marks that r lists, and returns those that it lowered. The guard keeps a [fence.ResetRecord] of
+	// the change.
 	reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, error)
 	// seal presents the tokens of ctx, with a writer's privileges.
 	seal(ctx context.Context) error

@@ -42,8 +42,8 @@ func (r Cluster) listen(ctx context.Context, views []survey.View) (unasked []str
 	return pause.Unasked, pause.Check()
 }
 
-// pauseOf returns what the nodes have recorded during the pause, or a zero value if no node responds. It asks one
-// paused node, which asks the others.
+// pauseOf returns the sequences that applications have tried to start or use while the nodes were paused, or a zero
+// value if no node responds. It asks one paused node, which asks the others.
 func (r Cluster) pauseOf(ctx context.Context, views []survey.View) lease.Pause {
 	ctx, cancel := context.WithTimeout(ctx, recoveryCheckTimeout)
 	defer cancel()

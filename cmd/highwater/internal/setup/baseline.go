@@ -10,7 +10,8 @@ import (
 	"github.com/highwater/highwater/httpapi/auth"
 )
 
-// Baseline is what the directory said about the cluster before the update. Running nodes should agree with it.
+// Baseline is what a cluster's directory of configuration files, as highwater init writes it, said about the cluster
+// before a planned update of those files. Running nodes should agree with it.
 type Baseline struct {
 	// Members are the cluster addresses, by node ID.
 	Members map[string]string
@@ -20,7 +21,8 @@ type Baseline struct {
 	// of the auth file, which the last update wrote, and the main auth file, which the user may have edited since. A
 	// node with any other digest has changes that copying the directory would undo.
 	KeyDigests []string
-	// CAs are the certificates in the directory's own CA file. There are several during a rotation.
+	// CAs are the certificates in the CA file of the cluster's configuration directory. There are several while the CA
+	// is being rotated.
 	CAs []*x509.Certificate
 	// OtherCA is the path of the CA file that operator.env names, if that file belongs to another cluster directory and
 	// differs from this directory's CA file. That happens in a copy of a directory, which still names the original's

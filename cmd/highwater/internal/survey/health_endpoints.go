@@ -28,7 +28,8 @@ func judgeUnreachable(views []View, err error) Health {
 	return found
 }
 
-// splitBrain returns a cause for each cluster, if the endpoints belong to several.
+// splitBrain detects endpoints that belong to different clusters. It then returns one message for each cluster, which
+// says where that cluster responds. Otherwise it returns nil.
 func splitBrain(views []View) (causes []string) {
 	if clusters := ByCluster(views); len(clusters) > 1 {
 		for _, id := range slices.Sorted(maps.Keys(clusters)) {
@@ -80,7 +81,8 @@ func InUnusableFamily(v View, views []View) bool {
 }
 
 // tryVoter returns why this caller cannot use a voter's API at the address that the voter advertises, or nil. failed
-// has the endpoints whose requests have failed, and must not be empty.
+// lists the endpoints whose requests have failed. It must not be empty, because its first endpoint supplies the URL
+// scheme.
 func tryVoter(ctx context.Context, nodes Endpoints, address string, failed []View) error {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()

@@ -6,7 +6,8 @@ import (
 	"github.com/highwater/highwater/fence"
 )
 
-// Findings names the objects of a trace that is running, or was killed.
+// Findings returns a note about the triggers and the log table that a trace has created in the database, or nil if
+// there are none. They exist while a trace runs, and remain after a trace was killed.
 func Findings(ctx context.Context, d Database) []fence.Finding {
 	drops, logs, err := readObjects(ctx, d)
 	note := fence.Finding{Effect: fence.Note, Subject: "trace"}

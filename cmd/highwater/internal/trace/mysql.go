@@ -136,17 +136,17 @@ func (mysql) createLog() []string {
 
 func (mysql) dropLog() []string { return []string{"DROP TABLE IF EXISTS fence_trace_log"} }
 
-// mysqlTrigger is the format string of a trace's trigger, which logs whether each row was written with a token. It
-// takes the session's latest claim, which is the guard's note that a token was presented, and asks the guard whether
-// that claim is still valid.
+// mysqlTrigger is the format string of a trace's trigger, which logs whether each row was written with a token. The
+// trigger reads from @fence_claims the resource whose token the session presented last. It then calls fence.check_row,
+// which fails unless that claim is still valid.
 //
-//   - A failed check is slow, so the failure is remembered for the rest of the statement. SELECT … INTO stores it,
-//     because a SET statement can invalidate a claim.
+//   - A failing call of check_row is slow, so @fence_trace remembers the failure for the rest of the statement. The
+//     variable is assigned with SELECT … INTO, because a SET statement can invalidate a claim.
 //   - The errors 1146 and 1305 are ignored. They mean that the log table or the guard was dropped after a trace was
 //     killed.
-//   - A rollback to a savepoint can release the lock on the mark, but keep the claim. Such a write is not fenced, and
-//     the guard's check would hide that by locking the mark again. So the trigger first tests whether the lock is still
-//     held, which MySQL shows and MariaDB does not.
+//   - A rollback to a savepoint can release the lock on the mark, but keep the claim. A write after that is not fenced,
+//     and check_row would hide this by locking the mark again. So on MySQL, the trigger first tests whether the lock is
+//     still held. MariaDB does not show that.
 const mysqlTrigger = `CREATE TRIGGER %s AFTER %s ON %s FOR EACH ROW
 BEGIN
   DECLARE v_token BOOLEAN DEFAULT FALSE;
@@ -181,8 +181,9 @@ func (mysql) createTriggers(t table, first int) (all []string) {
 	return all
 }
 
-// objects implements [Database]. Its query searches the whole server if the connection's default database is not an
-// application's, as with fence status.
+// objects implements [Database]. Its query finds a trace's triggers and log table in the connection's default database.
+// If the default database is unset or is the guard's own (fence), as with fence status, the query searches the whole
+// server.
 func (mysql) objects() string {
 	const inScope = "(IFNULL(DATABASE(), 'fence') = 'fence' OR CAST(%s AS BINARY) = DATABASE())"
 	return "SELECT CONCAT(TRIGGER_SCHEMA, '.', EVENT_OBJECT_TABLE), CONCAT('DROP TRIGGER ', TRIGGER_NAME) FROM " +

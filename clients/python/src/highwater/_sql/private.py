@@ -29,7 +29,8 @@ open_managers = _reader("_num_transactions")
 asyncpg_transaction, asyncpg_state, asyncpg_managed = map(_reader, ("_top_xact", "_state.name", "_managed"))
 asyncpg_transport, pymysql_socket = _reader("_transport"), _reader("_sock")
 pymysql_was_closed = _reader("_closed")
-# MariaDB's connector. Its public `socket` closes the descriptor when the socket object is garbage collected.
+# Private attributes of MariaDB's connector. Its public `socket` is not used, because that object closes the
+# connection's descriptor when it is garbage collected.
 mariadb_was_closed, mariadb_get_descriptor = _reader("_closed"), _reader("_get_socket")
 # Private attributes of MySQL's connector
 connector_pooled, connector_socket = _reader("_cnx"), _reader("_socket.sock")

@@ -16,13 +16,16 @@ final class Sealing {
   // The shortest time limit of a seal. It must outlast a guard's own delays: 2 s before it evicts a
   // stalled holder, and 3 s before it reports that it is busy.
   private static final double MIN_TRY_MS = 5000;
-  // The longest time limit of a seal, so that a long wait does not keep the lease for a database
-  // that does not respond.
+  // The longest time limit of one attempt to seal, unless the client's timeout is longer. Without
+  // it, an acquire with a long wait would keep its lease for that long while the database does not
+  // respond.
   private static final double MAX_TRY_MS = 60_000;
 
   private Sealing() {}
 
-  /** Seals the lease, and retries a busy guard until both the wait and the timeout have passed. */
+  /**
+   * Seals the lease. While the guard is busy, it retries for the longer of waitMs and timeoutMs.
+   */
   static void seal(Context context, Sealer sealer, Lease lease, double waitMs, double timeoutMs) {
     double end = Loop.now() + Math.max(waitMs, timeoutMs);
     double longestMs = Math.max(timeoutMs, MAX_TRY_MS);

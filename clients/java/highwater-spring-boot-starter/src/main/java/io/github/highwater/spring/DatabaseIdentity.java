@@ -6,7 +6,10 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.Optional;
 
-/** Tells whether two pools lead to the same guard, which their URLs cannot. */
+/**
+ * Identifies the database behind a connection, to tell whether two connection pools lead to the
+ * same guard. Comparing their JDBC URLs cannot show that.
+ */
 final class DatabaseIdentity {
   private static final String POSTGRES =
       "SELECT extract(epoch FROM pg_postmaster_start_time()) || ' ' || current_database()";
@@ -38,7 +41,9 @@ final class DatabaseIdentity {
       return Optional.ofNullable(rows.next() ? rows.getString(1) : null);
     } catch (SQLException compatibleProduct) {
       if (postgres && !connection.getAutoCommit()) {
-        connection.rollback(); // the error has aborted the transaction
+        // PostgreSQL aborts a transaction after a failed query, so roll back to keep the connection
+        // usable.
+        connection.rollback();
       }
       return Optional.empty();
     }

@@ -34,12 +34,12 @@ import org.springframework.util.ReflectionUtils;
 
 /**
  * Refuses to write, under a lease, an entity that was loaded without that lease and has changed in
- * the database since. The write would undo another holder's write with a valid token, so no guard
- * can reject it. A version column is not enough: it does not change with the children of a
+ * the database since. The write would undo another holder's write, but its token is valid, so no
+ * guard can reject it. A version column is not enough: it does not change with the children of a
  * one-to-many association.
  *
- * <p>Entities are recorded even without a lease, because any of them can be saved under a lease
- * later.
+ * <p>This class remembers the loaded state of entities even while no lease is held, because any of
+ * them can be saved under a lease later.
  */
 final class StaleEntityCheck
     implements PostLoadEventListener,
@@ -72,7 +72,8 @@ final class StaleEntityCheck
     try {
       listeners.getEventListenerGroup(EventType.MERGE).prependListener(check);
     } catch (EventListenerRegistrationException duplicate) {
-      return; // the check is already installed, because another manager shares this factory
+      // This listener is already installed, as when two transaction managers share the factory.
+      return;
     }
     listeners.getEventListenerGroup(EventType.POST_LOAD).appendListener(check);
     listeners.getEventListenerGroup(EventType.POST_INSERT).appendListener(check);

@@ -105,7 +105,7 @@ public final class Schedule {
    * Returns the attempt to send now, or nothing if that attempt is postponed. In both cases it sets
    * {@link #due} to the time at which to call this method again.
    *
-   * @param waiters the number of the client's waits at the cluster
+   * @param waiters how many waiting acquires this client has in progress at the cluster
    */
   public Optional<Attempt> start(double now, int waiters) {
     int endpoint = newest.endpoint();
@@ -202,7 +202,10 @@ public final class Schedule {
     return refused || (open.isEmpty() && due == NEVER);
   }
 
-  /** Reports whether the call ends with its latest failure, whatever other attempts do. */
+  /**
+   * Reports whether the latest failure ends the call at once, without awaiting other open attempts.
+   * That can happen to a read, and to a waiting acquire whose API key was refused.
+   */
   public boolean refused() {
     return refused;
   }
@@ -224,8 +227,9 @@ public final class Schedule {
     double delay =
         reachedMajority() ? share(3) : min(max(HEDGE_DELAY, (now - since) / 2), share(8));
     delay = max(min(delay, LONG_HEDGE_DELAY), patience);
-    // A renewal or a waiting acquire uses the latency of a lasting slowdown instead of the recent
-    // peak, so that one slow response does not delay its failover.
+    // Allow for the cluster's latency before sending another attempt. Most calls use the recent
+    // peak. A renewal or a waiting acquire uses the latency only if successive writes were slow, so
+    // that one slow response does not delay its failover.
     boolean urgent = kind == CallKind.RENEWAL || kind == CallKind.WAIT;
     double latency = urgent ? health.sustained(now) : health.latency(now);
     if (newest.number() == 1 && sampled() && health.recheck(now)) {
@@ -317,8 +321,9 @@ public final class Schedule {
   }
 
   /**
-   * Schedules a waiting acquire to be resent to the same node after the delay. A working node then
-   * ends the previous attempt as QUEUED, so silence reveals a frozen node.
+   * Schedules a waiting acquire to be resent to the same node after the delay. When a working node
+   * gets the new attempt, it responds to the previous attempt with "still queued" (QUEUED). A
+   * missing response therefore reveals a frozen node.
    */
   private void refreshIn(double now, double delay) {
     due = now + delay;
