@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// attempter makes one attempt on a route. Calls may overlap.
+// attempter sends a request once, to the node address to. Several calls may run at the same time.
 type attempter[T any] func(ctx context.Context, to *route) (T, *failure)
 
 // retry makes attempts until one succeeds, the cluster refuses the request, or the schedule ends.
@@ -73,8 +73,8 @@ func (a *retrier[T]) attempt(ctx context.Context, at policy.Attempt) attempted[T
 	return attempted[T]{at, value, failed}
 }
 
-// attemptWithPermit makes an attempt, and returns the pacer's permit t once the request is written. t is nil for a
-// request that needs no permit.
+// attemptWithPermit makes an attempt under t, one of the permits that limit how many waiting acquires are being sent at
+// once. It gives t up once the request is written. t is nil for a request that needs no permit.
 func (a *retrier[T]) attemptWithPermit(ctx context.Context, at policy.Attempt, t *permit) attempted[T] {
 	if t != nil {
 		var done func()
@@ -132,7 +132,9 @@ func (a *retrier[T]) run(first <-chan attempted[T]) (T, error) {
 	results, returned := make(chan attempted[T]), make(chan struct{})
 	defer close(returned)
 	granted, started := false, first != nil
-	var next *permit // the pacer's permission to start the attempt that is due; nil if none is needed
+	// next is the due attempt's permit, which limits how many waiting acquires are being sent at once. It is nil if no
+	// permit is needed.
+	var next *permit
 	defer func() {
 		next.end()
 		if !granted {
@@ -157,8 +159,9 @@ func (a *retrier[T]) run(first <-chan attempted[T]) (T, error) {
 			next = a.client.pacer.join(started || a.request.urgent)
 			continue
 		} else if next != nil && !next.isGranted() {
-			// The attempt is due, but the pacer is letting other waiting acquires start first. Give up once RetryFor has
-			// passed, because while connections hang, those acquires can hold every permit indefinitely.
+			// The attempt is due, but must wait for a permit, because the client sends only a few waiting acquires at
+			// once. Give up once RetryFor has passed: while connections hang, other acquires can hold every permit
+			// indefinitely.
 			ready, tooLate = next.ready, time.After(a.call.RetryFor-(a.client.now()-a.began))
 		} else if len(first) == 0 && (!started || closed == nil || !a.client.closed()) {
 			if at, ok := a.start(); ok {

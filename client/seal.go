@@ -11,7 +11,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// minSealTime is the least time that a guard gets to respond. Without a limit, a stuck seal would keep the lease forever.
+// minSealTime is the shortest timeout that a seal is given. A seal needs a timeout, because a stuck seal would
+// otherwise keep the lease forever.
 const minSealTime = time.Minute
 
 // seal presents the token of a new lease to guard, unless guard is nil. After a failure the lease is closed, and the
@@ -47,9 +48,9 @@ func (h *Held) seal(guard fence.Sealer, limit waitLimit) error {
 	if sealedTooLate || interrupted {
 		return cause
 	}
-	// The seal has failed. Release the lease, which also shows whether it had already ended. Only then does the error
-	// make Hold queue again. A guard whose mark is above the cluster's tokens rejects even a live lease, and would reject
-	// the next lease too.
+	// The seal has failed. Release the lease, which also shows whether it had already ended. If it had, return
+	// lease-lost, which makes Hold queue for a new lease. Otherwise, a new lease may not help: a guard whose mark is
+	// above the cluster's tokens would reject that lease too.
 	h.Close()
 	if h.gone.Load() {
 		return &lease.Error{Code: lease.CodeLeaseLost, Detail: "the lease ended during its seal: " + err.Error()}
@@ -67,6 +68,7 @@ func (h *Held) trySeal(guard fence.Sealer, wait waitLimit) error {
 	}
 	ctx, cancel := context.WithTimeout(h.Context(), limit)
 	defer cancel()
-	// Like the lease's context, the seal's context reads the clock whenever it is checked.
+	// Check the lease's deadline whenever the seal's context is checked, as the lease's own context does. The seal then
+	// notices at once if the lease has expired while the process was paused.
 	return guard.Seal(&checkedContext{ctx, h.ctx.check})
 }

@@ -39,8 +39,8 @@ func (n *Node) NoteRefusedStart(name string) { n.refused.noteStart(name) }
 // paused. It records only sequences that the node does not know.
 func (n *Node) NoteRefusedNext(name string) { n.refused.noteNext(name) }
 
-// GetPause returns the refused sequences that the responding members have recorded during the pause. It needs no
-// leader.
+// GetPause returns the names of the sequences whose requests were refused during the pause, as recorded by the members
+// that respond. It needs no leader.
 func (n *Node) GetPause() lease.Pause {
 	pause := n.refused.report()
 	if len(pause.RefusedStarts)+len(pause.UnknownSequences) == 0 || !n.leader.current().known() {
@@ -49,7 +49,8 @@ func (n *Node) GetPause() lease.Pause {
 	// Catch up first: this node may not have applied a sequence's start that the operator has just requested.
 	ctx, cancel := context.WithTimeout(n.ctx, peer.PollInterval)
 	defer cancel()
-	_ = n.catchUp(ctx) // a failure is harmless: an older state only lists more sequences
+	// A failure is harmless: at worst, the result still lists a sequence that has already been started.
+	_ = n.catchUp(ctx)
 	names := n.refused.unresolved(peer.RefusedSequences{Starts: pause.RefusedStarts, Unknown: pause.UnknownSequences})
 	pause.RefusedStarts, pause.UnknownSequences = names.Starts, names.Unknown
 	return pause

@@ -18,9 +18,9 @@ const maxBetterLogWait = 30 * time.Second
 // better if it knows that the last requests in the log were never committed, because it will discard them.
 type untrustedCampaign struct {
 	node  *viewLayer
-	last  member.Entry // the end of this node's log when it began to wait
+	last  member.Entry // this node's last log entry when it began to wait for a better candidate
 	since time.Time
-	seen  time.Time // when this node last found a better log
+	seen  time.Time // when this node last found a voter that is a better candidate
 }
 
 // allowed reports whether this node, whose log ends with last, may start an election that needs the votes of nodes
@@ -39,8 +39,9 @@ func (c *untrustedCampaign) allowed(last member.Entry) bool {
 		if !ahead || n.store.History().Contradicts(s.History...) || n.transport.Refuses(s.LastEntry.Term) {
 			continue
 		}
-		// Start timing the wait, or start again if this node's log has changed or it has not campaigned for a while.
-		// During such a gap, as without a quorum, the voter with the better log could not have won either.
+		// Another voter is a better candidate, so give it time to be elected. Start timing that wait, or start again if
+		// this node's log has changed or this node has not campaigned for a while. Whatever kept this node from
+		// campaigning, such as a lost quorum, would also have kept the other voter from winning.
 		if c.last != last || time.Since(c.seen) > maxBetterLogWait/2+2*n.pollTimeout() {
 			c.last, c.since = last, time.Now()
 			n.logger.Info("waiting for a node with a longer log to be elected", "node", id, "at_most", maxBetterLogWait)
@@ -56,9 +57,11 @@ func (c *untrustedCampaign) allowed(last member.Entry) bool {
 // former leader must have reported where its uncommitted entries begin, and both of these must hold:
 //
 //   - The candidate has every entry that the leader has committed or can still commit, so no client's result is lost.
-//   - The candidate has no uncommitted entry, or a majority of the voters has its uncommitted entries too. A restore
-//     may have erased a later leader, but a majority elected that leader, so it had those entries as well. It thus
-//     cannot have issued their tokens for other requests.
+//   - The candidate has no uncommitted entry, or a majority of the voters has its uncommitted entries too.
+//
+// The second rule guards against a later leader whose term a restore has erased. That leader may have issued, for other
+// requests, the tokens that the candidate's uncommitted entries would grant. But if a majority has those entries, any
+// elected leader had them as well, and so cannot have reused their tokens.
 func termMayEndAt(last member.Entry, others map[string]peer.Status, voters int) bool {
 	copies, uncommitted := 1, uint64(0)
 	for _, s := range others {

@@ -28,7 +28,8 @@ const (
 	lastTokenIs = "; its last token is "
 )
 
-// safetyLayer adds the checks that can make a node refuse requests.
+// safetyLayer is the part of a node that can make it refuse requests. It watches for a diverged state, disk problems
+// and a split brain, and records the sequences that are refused during a pause.
 type safetyLayer struct {
 	viewLayer
 	divergence divergence
@@ -45,7 +46,7 @@ type divergence struct {
 	digests digestLog
 
 	quarantined atomic.Pointer[lease.Error] // the error for every request; nil unless this node has diverged
-	dissenters  task.Value[[]string]        // the voters whose digests differ, sorted
+	dissenters  task.Value[[]string]        // the voters whose digests differ from this node's, sorted
 	comparisons task.Value[map[raft.ServerID]comparison]
 	// probed maps each node's server ID to the last probedDigest that it sent on the connection for forwarded requests.
 	// That connection stays open, so those digests still arrive when polls, which dial, fail.
@@ -239,7 +240,7 @@ func (d *divergence) quarantine(reason string) {
 	n.leader.forget()
 	n.stateChanged.Notify() // ends event streams
 	down := n.raft.Load().Shutdown()
-	_ = n.store.SaveDiverged(reason) // a failed write is fatal, and reported as such
+	_ = n.store.SaveDiverged(reason) // the store itself reports a failed write, as a fatal error
 	_ = down.Error()
 }
 

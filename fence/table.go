@@ -25,15 +25,19 @@ type TableOptions struct {
 	// older writers may not survive an eviction. Other guards evict by default. It excludes NoEvict.
 	Evict bool
 
-	// Columns, AllowInsert and Maintainers are the table's [Exemptions].
-	Columns     []string
+	// Columns, if not empty, lets an UPDATE run without a token if it changes neither these columns nor the resource
+	// name. See [Exemptions].
+	Columns []string
+	// AllowInsert lets an INSERT run without a token if its resource has no mark yet.
 	AllowInsert bool
+	// Maintainers are the roles that may write without tokens after calling fence.maintenance with a reason.
 	Maintainers []string
 
-	// NoTransaction makes Plan return SQL for a migration tool's own transaction or connection. Install ignores it.
+	// NoTransaction makes Plan return SQL that a migration tool can run in its own transaction or connection. It omits
+	// BEGIN and COMMIT on PostgreSQL, and DELIMITER lines on MariaDB and MySQL. Install ignores it.
 	NoTransaction bool
 
-	// Operations is one of the table's [Exemptions].
+	// Operations, if not nil, names which of "insert", "update" and "delete" need a token. See [Exemptions].
 	Operations []string
 
 	// Cooperative installs only the marks and the means to present a token, and touches no table. A stale token is
@@ -72,6 +76,7 @@ type UninstallScript struct {
 	// Table is the name under which the table was installed. The table itself may be gone.
 	Table       string
 	Cooperative bool
-	// NoTransaction returns SQL for a migration tool's own transaction or connection.
+	// NoTransaction asks for a script that a migration tool can run in its own transaction or connection. It omits
+	// BEGIN and COMMIT on PostgreSQL and SQLite, and DELIMITER lines on MariaDB and MySQL.
 	NoTransaction bool
 }

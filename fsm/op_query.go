@@ -16,19 +16,19 @@ type Query interface{ answer(*State) Answer }
 // Answer is the result of a query. If Err is nil, the fields for the query's kind are set.
 type Answer struct {
 	Err       *lease.Error
-	Leases    []lease.Lease    // GetLease (one), ListLeases
-	Waiters   []lease.Waiter   // GetQueue
-	Token     lease.TokenInfo  // GetToken
-	Sequences []lease.Sequence // GetSequence (one), ListSequences
-	Sessions  []lease.Session  // GetSession (one), ListSessions
-	Floor     lease.Floor      // GetFloor
-	Index     uint64           // GetFloor: the last applied entry
+	Leases    []lease.Lease    // the result of GetLease (one lease) or ListLeases
+	Waiters   []lease.Waiter   // the result of GetQueue
+	Token     lease.TokenInfo  // the result of GetToken
+	Sequences []lease.Sequence // the result of GetSequence (one sequence) or ListSequences
+	Sessions  []lease.Session  // the result of GetSession (one session) or ListSessions
+	Floor     lease.Floor      // the result of GetFloor
+	Index     uint64           // the index of the last applied log entry; set by GetFloor
 	More      bool             // a listing has another page
 
-	Places   []RequestPlace // Places: one for each request
-	Requests []Request      // Waiting
-	Events   []lease.Event  // Events
-	Next     lease.EventID  // Events: the After of the next query
+	Places   []RequestPlace // the result of the query Places: the status of each request that it names
+	Requests []Request      // the result of the query Waiting: the requests of all waiters
+	Events   []lease.Event  // the result of the query Events
+	Next     lease.EventID  // where the next Events query should continue, as its field After
 }
 
 // Query runs a query on the current state.
@@ -46,7 +46,8 @@ func defineQuery(kind byte, decode func(reader) (Query, error)) byte {
 	return kind
 }
 
-// AppendQuery encodes q. It panics if q is local.
+// AppendQuery appends the encoding of q to dst. It panics if q is a kind of query that is never forwarded to the
+// leader, and so has no encoding.
 func AppendQuery(dst []byte, q Query) []byte {
 	return q.(interface{ encode(writer) writer }).encode(dst)
 }
@@ -62,7 +63,7 @@ func DecodeQuery(b []byte) (Query, error) {
 	return r.query(nil)
 }
 
-// query returns q, if its fields were valid and used up the input.
+// query finishes decoding q. It returns an error if r has read an invalid field, or has bytes left over.
 func (r *reader) query(q Query) (Query, error) {
 	if err := r.finish(); err != nil {
 		return nil, fmt.Errorf("malformed query: %w", err)

@@ -39,8 +39,8 @@ type history struct {
 	size       int64         // estimated bytes
 	scratch    []byte
 
-	// byToken and latest are indexes. Each value holds the position of an ended lease in records, and how many
-	// resources that lease had.
+	// byToken finds an ended lease by its token. Its values, like those of latest, hold the lease's position in records
+	// and how many resources the lease had.
 	byToken packed.Map
 	latest  packed.Map // by resource: its last ended lease, until the resource is granted again
 }
@@ -80,8 +80,8 @@ func (h *history) add(e *endedLease) {
 		if e.superseded == 0 {
 			h.latest.Set(name, value)
 		} else {
-			// The resource has been granted again since e ended, so it must have no entry in h.latest. Remove any entry
-			// for an earlier lease, which a restore can leave behind.
+			// h.latest lists only resources that have not been granted since their last lease ended, and this resource
+			// has been. Remove any entry for an earlier lease, which a restore can leave behind.
 			h.latest.Delete(name)
 		}
 	}
@@ -97,7 +97,7 @@ func (h *history) dropOldest() {
 	h.size -= e.bytes()
 }
 
-// unlink removes the record at a position from latest.
+// unlink removes from the index h.latest those of the resources that point to the ended lease at position.
 func (h *history) unlink(position uint64, resources []string) {
 	for _, name := range resources {
 		if found, ok := h.latest.Get(name); ok && found.Uint() == position {
@@ -128,7 +128,7 @@ type historyView struct {
 // view returns a view that is valid until the history changes.
 func (h *history) view() historyView { return historyView{h.records.QueueView, h.successors} }
 
-// freeze returns a view that later entries do not change.
+// freeze returns a view that stays the same when the history changes.
 func (h *history) freeze() historyView {
 	return historyView{h.records.Freeze(), slices.Clone(h.successors)}
 }

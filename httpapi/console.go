@@ -7,7 +7,8 @@ import (
 	"path"
 )
 
-// consoleFiles holds the web console, which uses the API like any other client. Its paths mirror those below /.
+// consoleFiles holds the web console, which uses the API like any other client. The file console/ui/NAME is
+// served at /ui/NAME.
 //
 //go:embed console
 var consoleFiles embed.FS

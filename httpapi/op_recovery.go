@@ -12,7 +12,8 @@ import (
 type Recoverer interface {
 	Authority
 	GetRecovery(context.Context) (lease.Recovery, error)
-	// FinishRecovery raises the floor, forbids renewing any lease, and freezes the sequences with an explicit start.
+	// FinishRecovery raises the floor, forbids renewing the existing leases, and freezes the sequences with an explicit
+	// start.
 	FinishRecovery(context.Context, lease.FloorRequest) (lease.Floor, error)
 }
 

@@ -99,14 +99,14 @@ type Error struct {
 	CurrentToken Token         // CodeLeaseHeld, CodeLeaseLost: the token that now holds the resource
 	Remaining    time.Duration // CodeLeaseHeld: time to the holder's deadline; see also ReasonLockDelay, ReasonMinHold
 	QueueLength  int           // CodeLeaseHeld: waiters in the resource's queue
-	Reason       Reason        // CodeLeaseHeld, CodeNotHeld, CodeLeaseLost, CodeSessionLost
+	Reason       Reason        // CodeLeaseHeld, CodeNotHeld, CodeLeaseLost, CodeSessionLost: the specific cause
 	Waited       time.Duration // CodeLeaseHeld: how long the request was in the queue
 	Position     int           // CodeLeaseHeld with ReasonWaitAgain: queue position from 1; 0 if unknown
 	BlockedBy    []Blocker     // CodeLeaseHeld: the unavailable resources of a multi-resource acquire
-	SupersededBy Token         // CodeLeaseLost: the next grant of the resource, where known
+	SupersededBy Token         // CodeLeaseLost: the token of the resource's next lease, if known
 	Oldest       EventID       // CodeEventsGone: the oldest retained event
 	HighWater    Token         // CodeStaleToken: the resource's mark
-	Limit        string        // CodeTooBusy, on a node: the limit's label in its metrics; the HTTP API omits it
+	Limit        string        // CodeTooBusy: the metrics label of the limit that was reached; not sent over HTTP
 	Leader       string        // CodeNoLeader, CodeOutcomeUnknown: the leader as last known
 	Procedure    string        // suggested remedy, if any
 	RetryAfter   time.Duration // suggested delay before a retry

@@ -16,7 +16,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// resetsKey is a list of JSON records, newest first.
+// resetsKey names the Redis list that logs each lowering of marks by [Reset], as JSON, newest first.
 const resetsKey = "fence:resets"
 
 // Above returns the marks in the client's database that are larger than limit, including each server's minimum mark. It
@@ -39,8 +39,8 @@ func Above(ctx context.Context, rdb *goredis.Client, limit lease.Token) (all []f
 	return all, err
 }
 
-// Reset records a reset and lowers its marks. It returns the marks that it lowered, even with an error. The minimum
-// mark applies to all databases of a server.
+// Reset lowers the marks that r lists, and logs that in Redis. It returns the marks that it lowered, even with an
+// error. Lowering the minimum mark affects all databases of a server, because they share it.
 func Reset(ctx context.Context, rdb *goredis.Client, r fence.Reset) (lowered []fence.NamedMark, err error) {
 	if err := requirePrimary(ctx, rdb); err != nil {
 		return nil, err
@@ -99,7 +99,8 @@ func lower(ctx context.Context, keys goredis.UniversalClient, m fence.NamedMark,
 	return false, fmt.Errorf("%w: the mark %s keeps changing", fence.ErrBusy, key)
 }
 
-// recentResets returns the latest resets, newest first, or none if the user may not read them.
+// recentResets returns the latest log entries that [Reset] has written, newest first. It returns none if the Redis user
+// may not read them.
 func recentResets(ctx context.Context, keys goredis.UniversalClient) (all []fence.ResetRecord, err error) {
 	texts, err := keys.LRange(ctx, resetsKey, 0, resets.Shown-1).Result()
 	if err != nil && !isErrorReply(err) {

@@ -18,7 +18,7 @@ const (
 	Read     Verb = "read"     // leases, tokens, queues, sequences, events
 	Lease    Verb = "lease"    // acquire, renew, release; includes read
 	Sequence Verb = "sequence" // allocate and start; includes read
-	Operate  Verb = "operate"  // revoke, move the leader, act on other keys' leases; includes read
+	Operate  Verb = "operate"  // revoke, move the leader, act on other API keys' leases; includes read
 	Admin    Verb = "admin"    // membership, backup, restore, floor, recovery; reads and starts sequences
 )
 

@@ -7,7 +7,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// ParseQuota converts limits by kind, as in [Line.Quota]. field names the parameter in the error.
+// ParseQuota converts a map such as {"leases": 100}, the form of [Line.Quota], to a quota. field names the parameter in
+// the error.
 func ParseQuota(field string, limits map[string]int) (lease.Quota, error) {
 	var q lease.Quota
 	kinds := map[string]*int{
@@ -26,7 +27,8 @@ func ParseQuota(field string, limits map[string]int) (lease.Quota, error) {
 	return q, nil
 }
 
-// Quotas returns the limits in force by key name and kind. Of keys that share a name, it reports the lowest.
+// Quotas returns the limits in force, by the API key's name and then by what is limited, such as "leases". If several
+// API keys share a name, it reports the lowest of their limits.
 func (k *Keys) Quotas() map[string]map[string]int {
 	all := map[string]map[string]int{}
 	for _, key := range k.loaded.Load().keys {

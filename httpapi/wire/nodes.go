@@ -22,7 +22,7 @@ type Removed struct {
 
 // MoveLeader is the body of POST /v1/cluster/leader.
 type MoveLeader struct {
-	Node string `json:"node,omitzero"` // if absent, any other node
+	Node string `json:"node,omitzero"` // the ID of the new leader; if absent, any node but the current leader
 }
 
 // Leads is the response to POST /v1/cluster/leader.

@@ -38,8 +38,8 @@ func checkEventContent(x *index, e *Record, f *findings) {
 	g := x.byToken[e.Token]
 	switch {
 	case g == nil || e.Event == lease.EventRestored:
-		// Skip an event about an unknown token, which has nothing to be compared with. Also skip a restored event,
-		// because a restore can bring back a lease that has ended since the backup.
+		// Skip an event about an unknown token, which has nothing to be compared with. Also skip an event of the type
+		// "restored", because a restore can bring back a lease that has ended since the backup.
 	case e.Holder != g.acquire.first.Holder:
 		f.add("events", evidence{g.acquire.first, e}, "event names the wrong holder for token %d", e.Token)
 	case e.Event == lease.EventGranted:

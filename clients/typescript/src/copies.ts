@@ -1,7 +1,7 @@
 // A process can have several copies of this package: bundlers such as Next.js's put one in each bundle. The copies
 // recognize each other's objects by registered symbols, which a minifier cannot rename either.
 
-/** Gives a class a fixed name, and makes `instanceof` true for instances of the same class from any copy. */
+/** Gives a class a fixed name, and makes `instanceof` true for that class's instances from any copy of this package. */
 export function identify(type: { prototype: object }, name: string): void {
   const mark = Symbol.for(`highwater.${name}`);
   Object.defineProperty(type.prototype, mark, { value: true });

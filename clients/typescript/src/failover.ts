@@ -34,7 +34,7 @@ export interface SendOptions {
   onUnsent?: () => void;
 }
 
-/** Serves a client's requests. */
+/** Delivers a client's requests to a real or an in-memory cluster, and returns the results. */
 export interface Sender {
   send<T>(request: Request<T>, options: SendOptions): Promise<T>;
   /** Closes the connections that are not in use. */
@@ -66,8 +66,9 @@ export class Cluster implements Sender {
   }
 
   /**
-   * Rebuilds the routes from the latest name lookups. The first route of every endpoint comes before the second of any,
-   * because two addresses of a name are more likely than two endpoints to lead to the same node.
+   * Rebuilds the routes, one for each address of each endpoint, from the latest name lookups. The first address of
+   * every endpoint comes before the second of any, because two addresses of a name are more likely than two endpoints
+   * to lead to the same node.
    */
   updateRoutes(): void {
     const { network } = this.transport;
@@ -82,7 +83,8 @@ export class Cluster implements Sender {
   }
 
   /**
-   * Sends a request, retries it until the cluster decides or its wait plus the timeout is up, and returns the result.
+   * Sends a request, and returns the result. It retries until the cluster gives a final response or the time is up. The
+   * time limit is the timeout, plus the request's `waitMs`.
    */
   async send<T>(request: Request<T>, options: SendOptions): Promise<T> {
     if (options.signal?.aborted) {

@@ -91,8 +91,8 @@ export class Schedule {
   private failOver = false; // the next attempt goes to the next endpoint
   private avoided = false; // whether this call has failed over, so that the endpoint that responds becomes preferred
 
-  // This group of fields tracks the failures since the call began, or since a node last confirmed
-  // that the waiting acquire is queued.
+  // When the call began or, once a node has confirmed that a waiting acquire is queued, when its resend is due. The
+  // fields below, up to `brief`, cover only the failures since the call began or was last confirmed as queued.
   private since: number;
   private failovers = 0;
   private refusals = 0; // the number of "busy" responses and 401s
@@ -206,7 +206,8 @@ export class Schedule {
     const delay = this.reachedMajority()
       ? Math.min(LONG_HEDGE_DELAY, this.share(3))
       : Math.min(Math.max(HEDGE_DELAY, (now - this.since) / 2), LONG_HEDGE_DELAY, this.share(8));
-    // A renewal or a waiting acquire uses the latency of a lasting slowdown instead of the recent peak, so that one
+    // A slow cluster lengthens the delay before another attempt. Most calls go by the recent peak of the response time.
+    // A renewal or a waiting acquire goes by the response time only while several writes in a row are slow, so that one
     // slow response does not delay its failover.
     let latency = this.kind === "renewal" || this.kind === "wait" ? condition.sustained : condition.latency;
     if (this.newest.number === 1 && this.sampled && this.health.recheck(now)) latency = 0;

@@ -28,7 +28,8 @@ type electionTimer struct {
 	timeout time.Duration               // Raft's current ElectionTimeout
 	preVote *raft.RequestPreVoteRequest // the latest round, in which Raft sends the same request to every voter
 	granted int                         // the pre-votes granted in the latest round, including this node's
-	// ordinary counts the granted pre-votes that allow an election in the very next term; see countsWithoutSkip.
+	// ordinary counts the granted pre-votes for which no restore of storage is suspected. A quorum of those lets the
+	// election use the very next term, instead of skipping terms; see countsWithoutSkip.
 	ordinary int
 }
 
@@ -61,7 +62,8 @@ func (t *Transport) timeoutAfter(failures uint64) time.Duration {
 	return max(t.timeout, min(needed, maxElectionTimeout))
 }
 
-// beginPreVote restores the configured election timeout at the first request of a round of pre-votes.
+// beginPreVote starts counting a new round of pre-votes, at the round's first request. It also resets the election
+// timeout, which an earlier election may have lengthened, to the configured value.
 func (t *Transport) beginPreVote(req *raft.RequestPreVoteRequest) {
 	t.timer.mu.Lock()
 	defer t.timer.mu.Unlock()
@@ -71,12 +73,13 @@ func (t *Transport) beginPreVote(req *raft.RequestPreVoteRequest) {
 	}
 }
 
-// countPreVote counts a granted pre-vote. ordinary means that the pre-vote allows an election in the very next term
-// (see countsWithoutSkip); Raft sees only those as granted. Once there is a quorum:
+// countPreVote counts a granted pre-vote. ordinary means that no restore of storage is suspected, on the voter or on
+// this node (see countsWithoutSkip). Raft sees only ordinary pre-votes as granted. Once there is a quorum:
 //
 //   - If the ordinary pre-votes suffice, countPreVote sets the election's timeout. That must happen before Raft learns
 //     of the quorum, because Raft starts the timer before it stores its own term and vote.
-//   - Otherwise, the election may follow a restore of storage, and countPreVote starts campaignUntrusted.
+//   - Otherwise, the election needs a node that may have been restored. countPreVote then starts campaignUntrusted,
+//     which skips terms so that it reuses no term that a restore has erased.
 func (t *Transport) countPreVote(req *raft.RequestPreVoteRequest, ordinary bool) {
 	t.timer.mu.Lock()
 	defer t.timer.mu.Unlock()

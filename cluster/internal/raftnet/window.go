@@ -18,26 +18,26 @@ const (
 	minGap = time.Millisecond
 )
 
-// Window says how many log entries a leader may have in flight, and the least time (Gap) between the starts of two
-// entries. Without that gap, the first requests of a burst would use up all the entries, and the others would wait for
-// a whole round trip.
+// Window limits how a leader appends log entries, each of which carries a batch of requests. Entries is how many may be
+// in flight at once, and Gap is the least time between the starts of two entries. Without that gap, the first few
+// requests of a burst would each take an entry and fill the window, and the rest would wait for a whole round trip.
 type Window struct {
 	Entries int
 	Gap     time.Duration
 }
 
 // windowFor returns how many entries to keep in flight, so that the link stays busy but no entry queues for the disk.
-// write is how long the disk takes for one entry.
+// The result is one entry, plus the number of disk writes that fit into the round trip.
 //
-// That is one entry, plus the number of writes that fit into the round trip. The round trip is that of the fastest
-// recent heartbeat, so that a busy machine is not mistaken for a distant one.
+// write is how long the disk takes for one entry. roundTrip is that of the fastest recent heartbeat, so that a busy
+// machine is not mistaken for a distant one.
 func windowFor(roundTrip, write time.Duration) Window {
 	gap := max(write, minGap, roundTrip/(MaxWindow-1))
 	return Window{Entries: 1 + int(roundTrip/gap), Gap: gap}
 }
 
-// Window returns the window that suits the fastest quorum. It is one entry unless the round trip takes longer than a
-// write to disk.
+// Window returns how many log entries the leader may have in flight, based on the latencies of the fastest voters that
+// make up a quorum. It is one entry unless a round trip to them takes longer than a write to disk.
 func (t *Transport) Window() Window { return t.window.Load() }
 
 // updateWindow recomputes Window.

@@ -90,8 +90,9 @@ func (s *Store) checkEnd(log *logStore) (err error) {
 	return nil
 }
 
-// logStore passes log writes through the write gate and maintains the log-end file. Raft itself would
-// continue after a failed write, with a wrong idea of its last entry.
+// logStore wraps Raft's log store. It refuses all writes after one has failed, because Raft itself would continue, with
+// a wrong idea of its last entry. It also records the last entry's index in a separate file, so that a lost end of the
+// log can be detected.
 type logStore struct {
 	raft.LogStore
 	store *Store
@@ -132,8 +133,8 @@ func (l *logStore) GetLog(index uint64, entry *raft.Log) error {
 
 const syntheticMark = "synthetic"
 
-// IsSynthetic reports whether GetLog made an entry up, so that only its index and term are true. Raft puts one into a
-// request if the log is compacted after it has read the preceding entry.
+// IsSynthetic reports whether GetLog made an entry up from a snapshot, so that only its index and term are true. Such
+// an entry can end up in a request to a follower, if the log is compacted while Raft is reading the entries to send.
 func IsSynthetic(entry *raft.Log) bool { return string(entry.Extensions) == syntheticMark }
 
 func (l *logStore) StoreLog(entry *raft.Log) error {

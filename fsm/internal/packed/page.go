@@ -23,7 +23,7 @@ type page struct {
 }
 
 type slot struct {
-	head   uint32 // the first bytes of the suffix, which decide most comparisons
+	head   uint32 // the key's first four bytes after the page's shared prefix, which decide most comparisons
 	offset uint32
 }
 
@@ -120,7 +120,7 @@ func (p *page) spare(last bool) int {
 	return max(p.live/4, 256)
 }
 
-// insert adds an entry at position i.
+// insert adds an entry at position i. last says that this is the map's last page, which gets more spare space.
 func (p *page) insert(i int, key string, value []byte, last bool) {
 	shared := CommonPrefix(p.prefix(), key)
 	size := textSize(len(key)-shared) + textSize(len(value))
@@ -146,7 +146,8 @@ func (p *page) remove(i int) string {
 	return value
 }
 
-// shrink frees the space of removed entries once they take about half of the page.
+// shrink frees the space of removed entries once they take about half of the page. last says that this is the map's
+// last page, which may keep more spare space.
 func (p *page) shrink(last bool) {
 	if cap(p.data) > p.live+4*p.spare(last) {
 		*p = p.slice(0, len(p.slots))

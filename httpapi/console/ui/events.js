@@ -8,8 +8,9 @@ import { resourceLink, tokenLink } from './view.js';
 const entriesBack = 5000; // how many log entries before the present the list starts
 const maxRows = 200;
 
-// happening returns the text for an event. It says so if the lease records a job's finished run, which its name shows.
-// Other leases that store a fact cannot be recognized here, because an event has no metadata.
+// happening returns the text for an event. If the resource's name shows that the lease is the record of a job's
+// finished run, the text says so. Other special uses of a lease cannot be recognized, because an event lacks the
+// lease's metadata.
 const happening = ({ event, resource, reason }) =>
   outcome(event) + (recordOf({ resource }) ? ' (record of a finished run)' : '') + (reason ? `: ${reason}` : '');
 

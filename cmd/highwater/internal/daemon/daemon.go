@@ -23,7 +23,7 @@ import (
 // stalled disk. After it, the process exits regardless.
 const exitMargin = 5 * time.Second
 
-// exitOverdue is the exit code of a process whose shutdown has exceeded exitMargin.
+// exitOverdue is the exit code of a process whose shutdown has taken longer than its timeout plus exitMargin.
 const exitOverdue = 1
 
 // Options say how a command is stopped.

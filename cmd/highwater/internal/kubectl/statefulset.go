@@ -21,11 +21,11 @@ type StatefulSet struct {
 	Replicas             int
 	// DeletesClaims means that a scale-down deletes the PersistentVolumeClaims of the pods that it removes.
 	DeletesClaims bool
-	// These fields say where the pod template gets HIGHWATER_REPLACES. ReadsReplaced means from the ConfigMap that
-	// [Client.SetReplaced] writes. HidesReplaced means from another object, so the value is unknown. OwnReplaced has
-	// the cluster IDs if the template sets them directly.
+	// ReadsReplaced means that the pod template gets HIGHWATER_REPLACES from the ConfigMap that [Client.SetReplaced]
+	// writes. HidesReplaced means that it gets the variable from another object, so the value is unknown.
 	ReadsReplaced, HidesReplaced bool
-	OwnReplaced                  []string
+	// OwnReplaced has the cluster IDs in HIGHWATER_REPLACES, if the pod template sets that variable directly.
+	OwnReplaced []string
 
 	selector, podLabels map[string]string
 	podSpec, claimSpec  object

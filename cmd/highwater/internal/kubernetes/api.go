@@ -58,8 +58,8 @@ func (a *podAPI) RoundTrip(request *http.Request) (*http.Response, error) {
 	return relay.RoundTrip(request)
 }
 
-// Ask returns each pod's view of the cluster. It first opens any missing relays, because opening one takes longer than
-// the requests' timeout.
+// Ask returns what the node in each pod reports about the cluster. It first opens any missing kubectl exec tunnels to
+// the pods, because opening a tunnel takes longer than the requests' timeout.
 func (a *podAPI) Ask(ctx context.Context, access setup.Access, pods []string) ([]survey.View, error) {
 	list := sync.OnceValues(func() (kubectl.Objects, error) { return a.kubectl.List(ctx) })
 	failures := make([]error, len(pods))

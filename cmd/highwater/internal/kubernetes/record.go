@@ -84,7 +84,8 @@ func (k *Recovery) readStatefulSet(ctx context.Context) (err error) {
 	return err
 }
 
-// TakeOver records this run as the latest. It then deletes the worker pods of other runs, which ends their commands.
+// TakeOver records this run of recover-kubernetes as the latest. It then deletes the temporary pods that other runs
+// have created, which ends the commands in those pods.
 func (k *Recovery) TakeOver(ctx context.Context) error {
 	k.record.Run = k.runID
 	if err := k.StoreLineage(ctx); err != nil {

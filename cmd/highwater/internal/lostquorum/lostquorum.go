@@ -44,20 +44,21 @@ type Site interface {
 	// Facts returns what was last observed about the nodes, updated with the effects of the recovery's steps since
 	// then.
 	Facts() *Facts
-	// Observe updates the facts about which nodes run. InspectData also updates the facts about each node's data.
+	// Observe updates the facts about which nodes run.
 	Observe(context.Context) error
+	// InspectData updates the facts about which nodes run, and about each node's data.
 	InspectData(context.Context) error
 	// WhyNotReady returns why the nodes cannot all be stopped and have their data set aside, judging by what was last
 	// observed.
 	WhyNotReady() []string
 
-	// TakeOver makes this run the one that may change the nodes, and is called before any other change. CheckLocks
-	// fails if another run may have made a change since then.
+	// TakeOver makes this run the only one that may change the nodes. It is called before any other change.
 	TakeOver(context.Context) error
+	// CheckLocks fails if another run may have made a change since TakeOver.
 	CheckLocks(context.Context) error
 	StoreLineage(context.Context) error
 
-	// Stop stops at least the nodes in Plan.Cleared.
+	// Stop stops the nodes that the plan lists in Plan.Cleared, and may stop other nodes too.
 	Stop(context.Context) error
 	// ReadData runs highwater recover --dry-run on a stopped node's data.
 	ReadData(_ context.Context, id string) (recovery.Report, error)
@@ -68,7 +69,8 @@ type Site interface {
 	// the old clusters' IDs in HIGHWATER_REPLACES.
 	StartNewCluster(context.Context) error
 	PrepareResume(context.Context) error
-	// StartOthers starts the remaining nodes. Once every node serves, it saves the phase Finished.
+	// StartOthers starts the nodes that StartNewCluster has not started. Once every node serves, it saves the phase
+	// Finished.
 	StartOthers(context.Context) error
 }
 
@@ -93,7 +95,8 @@ type Facts struct {
 	Rescued    []*Backup // the backups that the unfinished recovery has saved
 	// RescueDir gets the backups of running nodes. If it is empty, no backup is taken.
 	RescueDir string
-	// NamedClusters are earlier IDs of the cluster that the user has named, in addition to the IDs in the lineage.
+	// NamedClusters are earlier IDs of the cluster that the user has named, in addition to the IDs in Lineage, the
+	// stored history of the cluster.
 	NamedClusters []string
 }
 
@@ -122,7 +125,7 @@ type Data struct {
 	InMemory bool
 }
 
-// Founders describes the empty nodes that would form a cluster without a backup.
+// Founders describes the empty nodes that would form the new cluster if there is no data and no backup to recover.
 type Founders struct {
 	// CanForm means that the empty nodes can form a cluster by themselves. That requires that the nodes'
 	// HIGHWATER_INITIAL_CLUSTER does not change, that no node is lost, and that every running node is paused.

@@ -98,7 +98,8 @@ func (f *Facts) sourceLine() Step {
 	return s
 }
 
-// describeData gives the figures by which the survivor is chosen.
+// describeData formats a node's term, log index and the age of its data. These show which node has the newest state to
+// recover from.
 func (f *Facts) describeData(n *Node) string {
 	age := n.Data.Age(f.Now)
 	switch {
@@ -110,7 +111,8 @@ func (f *Facts) describeData(n *Node) string {
 	return fmt.Sprintf("%s: term %d, index %d, %s", n.ID, n.Data.Term, n.Data.Index, age)
 }
 
-// newerSources names the sources whose state is newer than that of the survivor that the user has chosen.
+// newerSources names the disks, and any node's memory, that have a newer state than the node that the user has chosen
+// to recover from.
 func (f *Facts) newerSources() (names []string) {
 	if f.Survivor == "" || f.Source() != FromSurvivor {
 		return nil

@@ -23,16 +23,17 @@ import (
 // reloadTime is enough for a node to load the auth file and the certificates that it has just been given.
 const reloadTime = 1500 * time.Millisecond
 
-// Comparison lists how the running nodes differ from what the cluster's directory had before an update.
+// Comparison lists how the running nodes differ from the cluster's configuration directory, which highwater init has
+// written. It compares the directory as it was before the update.
 type Comparison struct {
 	Differences []string
 	Unknown     []string // what could not be compared, and why
-	Responded   bool     // whether any node returned its view
+	Responded   bool     // whether any node returned its status
 }
 
-// CompareSettled compares the directory with the running nodes. If it finds a difference, it waits and asks the nodes
-// again, because they may not have reloaded files that a script has just copied. It asks only the endpoints that
-// responded the first time.
+// CompareSettled compares the cluster's configuration directory with the running nodes. If it finds a difference, it
+// waits and asks the nodes again, because they may not have reloaded files that a script has just copied. It asks only
+// the endpoints that responded the first time.
 func CompareSettled(ctx context.Context, u *Update, forget []string, views []survey.View) Comparison {
 	first := compareWithNodes(u, forget, views)
 	if first.Differences == nil {
@@ -84,9 +85,9 @@ func compareWithNodes(u *Update, forget []string, views []survey.View) (c Compar
 	return c
 }
 
-// judgeFailure records a failed request as a difference between the directory and the nodes if it is a sign of rotated
-// credentials. Other failures, such as an expired certificate, can occur with a current directory too, so they are
-// recorded as unknown.
+// judgeFailure classifies a failed request to a node. A sign of rotated credentials is recorded as a difference between
+// the configuration directory and the nodes. Other failures, such as an expired certificate, can occur even if that
+// directory is up to date, so they are recorded as unknown.
 func (c *Comparison) judgeFailure(u *Update, forget []string, v survey.View) {
 	name, id := v.Endpoint, u.Before.IDs[v.Endpoint]
 	if id != "" {
@@ -109,11 +110,12 @@ func (c *Comparison) judgeFailure(u *Update, forget []string, v survey.View) {
 	}
 }
 
-// compareCertificate records a difference if a running node's certificate has something that the directory would
-// overwrite: another CA, or an additional host name. The old host of a node that is being moved does not count.
+// compareCertificate records a difference if a running node's certificate is from another CA, or has more host names,
+// than its certificate in the configuration directory. Copying that directory's files to the node would lose them. The
+// old host of a node that is being moved does not count.
 //
-// It checks the CA itself, because the TLS handshake may have trusted any file that operator.env names. It skips load
-// balancers, and nodes whose settings name a certificate that init did not issue.
+// It verifies the issuer instead of relying on the TLS handshake, which may have trusted any CA file that operator.env
+// names. It skips load balancers, and nodes whose settings name a certificate that init did not issue.
 func (c *Comparison) compareCertificate(u *Update, v survey.View) {
 	if v.Certificate == nil {
 		return

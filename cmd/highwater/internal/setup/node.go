@@ -98,7 +98,7 @@ func (n Node) checkConflicts(others []Node) error {
 	for _, other := range others {
 		sameHost := n.Host == other.Host || n.onLoopback() && n.listener().Host == other.listener().Host
 		switch {
-		case strings.EqualFold(n.ID, other.ID): // some file systems ignore case
+		case strings.EqualFold(n.ID, other.ID): // IDs name directories, and some file systems ignore case
 			return lease.BadRequest(n.String(), "the ID must be unique, but the cluster already has %s", other)
 		case sameHost && max(n.Port-other.Port, other.Port-n.Port) < 2:
 			return hint.With(lease.BadRequest(n.String(), "must not share a port with %s", other),

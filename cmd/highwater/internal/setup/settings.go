@@ -96,7 +96,8 @@ func (m *member) move(to Node) {
 	m.Node, m.moved = to, true
 }
 
-// warnOfIneffectiveSettings reports edits that keep a node from using what is in its directory.
+// warnOfIneffectiveSettings warns of lines in a node's settings file that systemd cannot read. It also warns of paths
+// in that file that do not lead to the generated auth file and certificate.
 func (c *configuration) warnOfIneffectiveSettings(m *member) {
 	for _, a := range m.settings.assignments {
 		if a.needsShell && !m.InPlace {

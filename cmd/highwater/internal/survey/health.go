@@ -20,8 +20,8 @@ const (
 	Unavailable = "unavailable"
 )
 
-// pollTimeout is how long the nodes get to poll each other again. They do so every second, and report a silent node
-// after three.
+// pollTimeout is how long CheckCluster waits for the nodes to report fresh health data about each other. The nodes poll
+// each other every second, and report a silent node after three seconds.
 const pollTimeout = 5 * time.Second
 
 const recheckInterval = 200 * time.Millisecond
@@ -35,7 +35,7 @@ type Health struct {
 
 	// TLSFailed means that TLS errors have kept this caller from reaching the cluster, which may itself be healthy.
 	TLSFailed bool `json:"-"`
-	// Views are the endpoints' responses, if one of them could list the members.
+	// Views has each endpoint's response. It is nil if no endpoint could list the cluster's members.
 	Views []View `json:"-"`
 }
 

@@ -20,25 +20,30 @@ const (
 	evictBatch = 1000
 )
 
-// Set holds the gates of all resources. It is safe for concurrent use.
+// Set holds a gate for each resource in use. A gate has the resource's mark and its requests in flight. A Set is safe
+// for concurrent use.
 type Set struct {
 	store                    *store.Store
 	limits                   *overload.Limiter
 	drainTimeout, quarantine time.Duration
-	delayEnd                 time.Time // until when tokens wait for an earlier proxy's requests
-	delayAll                 bool      // tokens that equal their mark wait until delayEnd too
+	// delayEnd is the time until which new tokens wait, because requests that a previous proxy process has forwarded
+	// may still be running.
+	delayEnd time.Time
+	delayAll bool // tokens that equal their mark wait until delayEnd too
 
 	mu    sync.Mutex
 	gates map[string]*gate
 
-	stop     context.CancelFunc
-	evictor  sync.WaitGroup // waits for the goroutine that calls evict, which alone may lock several gates at once
+	stop context.CancelFunc
+	// evictor waits for the goroutine that drops idle resources from memory. No other goroutine may hold the locks of
+	// several resources at once.
+	evictor  sync.WaitGroup
 	closeErr error
 }
 
-// NewSet returns the gates for the marks in st. A request that was in flight when st was last used has an unknown
-// outcome, so larger tokens for its resource wait for the duration quarantine. drainTimeout limits how long a request
-// waits for older requests. Timeouts and quarantines are reported to limits.
+// NewSet returns a Set that keeps the resources' marks in st. A request that was in flight when st was last used has an
+// unknown outcome, so larger tokens for its resource wait for the duration quarantine. drainTimeout limits how long a
+// request waits for older requests. Timeouts and quarantines are reported to limits.
 func NewSet(st *store.Store, drainTimeout, quarantine time.Duration, limits *overload.Limiter) (*Set, error) {
 	s := &Set{store: st, limits: limits, drainTimeout: drainTimeout, quarantine: quarantine, gates: map[string]*gate{}}
 	limits.Declare(limitDrain, limitAbort, limitQuarantine)
@@ -72,18 +77,20 @@ func NewSet(st *store.Store, drainTimeout, quarantine time.Duration, limits *ove
 // DelayNewTokens makes every token above its resource's stored mark wait until end. Call it before any request.
 func (s *Set) DelayNewTokens(end time.Time) { s.delayEnd = end }
 
-// DelayAllTokens is DelayNewTokens, but includes the tokens that equal their mark.
+// DelayAllTokens makes every token that equals or exceeds its resource's stored mark wait until end. Call it before any
+// request.
 func (s *Set) DelayAllTokens(end time.Time) { s.delayEnd, s.delayAll = end, true }
 
-// Close records which requests have finished. The next Set will quarantine the unfinished requests.
+// Close records on disk which requests have finished. After a restart, the resources of the unfinished requests are
+// quarantined.
 func (s *Set) Close() error {
 	s.stop()
 	s.evictor.Wait()
 	return s.closeErr
 }
 
-// lock returns a resource's gate, locked. The gate is not dropped from memory before unlock is called, even during a
-// wait.
+// lock returns a resource's in-memory state, its gate, with the gate's mutex held. The gate is not dropped from memory
+// before unlock is called, even while the caller waits.
 func (s *Set) lock(resource string) (g *gate, unlock func()) {
 	s.mu.Lock()
 	if g = s.gates[resource]; g == nil {
@@ -101,7 +108,7 @@ func (s *Set) lock(resource string) (g *gate, unlock func()) {
 	}
 }
 
-// each locks and visits the gates in memory, one at a time.
+// each calls visit for each resource that is in memory, one at a time, while it holds that resource's lock.
 func (s *Set) each(visit func(*gate)) {
 	s.mu.Lock()
 	resources := slices.Collect(maps.Keys(s.gates))
@@ -113,7 +120,7 @@ func (s *Set) each(visit func(*gate)) {
 	}
 }
 
-// load reads a locked gate's mark at its first use.
+// load reads the mark of g's resource from disk, unless g already has it. The caller holds g.mu.
 func (s *Set) load(g *gate) (err error) {
 	if !g.loaded {
 		g.mark, err = s.store.Mark(g.resource)
@@ -122,7 +129,8 @@ func (s *Set) load(g *gate) (err error) {
 	return err
 }
 
-// save stores a locked gate's mark if it has changed, and records a token as in flight unless it is 0.
+// save stores mark for g's resource, if the mark has changed. Unless inFlight is 0, it also records that a request with
+// that token is in flight. The caller holds g.mu.
 func (s *Set) save(g *gate, mark fence.Mark, inFlight int64) error {
 	var changed fence.Mark
 	if mark != g.mark {
@@ -148,8 +156,9 @@ func (s *Set) effective(m fence.Mark) fence.Mark {
 	return m
 }
 
-// evict frees the gates that have been unused for the duration idle, in two steps. If a gate's resource is still listed
-// on disk as in flight, evict clears that. Otherwise it drops the gate from memory.
+// evict cleans up after the resources that have been unused for the duration idle. If such a resource is still listed
+// on disk as having requests in flight, evict removes it from that list. If it is not listed, as at the next call,
+// evict drops its state from memory.
 func (s *Set) evict(idle time.Duration) error {
 	now := time.Now()
 	isIdle := func(g *gate) bool {
@@ -160,8 +169,8 @@ func (s *Set) evict(idle time.Duration) error {
 	for resource, g := range s.gates {
 		switch {
 		case g.refs > 0 || !isIdle(g):
-			// The gate is in use, so keep it. isIdle may read g without its lock, because it runs only if nobody refers
-			// to g.
+			// The resource is in use, so keep it. Calling isIdle without g.mu is safe: isIdle runs only if g.refs is 0,
+			// and then no other goroutine is using g.
 		case g.recorded == 0:
 			delete(s.gates, resource)
 		default:

@@ -63,15 +63,16 @@ class Hold[L: BaseLease]:
     ) -> None:
         """Prepare to acquire a lease or, if `cluster` is None, a reservation.
 
-        A reservation never reuses a lease that an earlier hold has left to a transaction that is still open.
+        An earlier hold's lease is kept after that hold has ended, while a transaction that presented it is still open.
+        A new hold can reuse such a lease, but a reservation never does.
         """
         body = request.body or {}
         self._caller, self._own = Caller(), around_caller(request.name, body["holder"], targets)
         self._reserves = cluster is None
         self._has_min_hold = "min_hold_ms" in body
-        # If an earlier hold's lease is still kept for the caller's open transaction, this hold reuses that lease when
-        # their terms are equal: the same cluster, name and pool size. A hold with min_hold has no terms and never
-        # reuses a lease, because a minimum hold must also keep the same holder out.
+        # An earlier hold's lease is kept while a transaction that presented it is still open. This hold can reuse such
+        # a lease if both holds have equal _terms: the same cluster, name and pool size. With min_hold, _terms is None
+        # and no lease is reused, because a minimum hold must also keep the same holder out.
         self._terms = None if self._has_min_hold or cluster is None else (cluster, request.name, body.get("limit"))
         self._replacing = replacing  # the token of the reservation that the current request ends
         self._reservation, self._max_hold = replacing, max_hold
@@ -110,7 +111,11 @@ class Hold[L: BaseLease]:
         return Job(self._acquire_or_explain(failure) if self._reservation else self._acquire(failure))
 
     def seal_attempt(self, task: asyncio.Task[object] | None = None) -> Attempt:
-        """Return one attempt at a seal, whose time limit is the rest of the wait, within bounds."""
+        """Return one attempt at a seal.
+
+        Its time limit is what is left of the acquire's wait, up to LONGEST seconds. The limit is never below SHORTEST
+        seconds or this hold's request timeout.
+        """
         limit = max(min(self._left(), LONGEST), self._timeout, SHORTEST)
         return Attempt(self.resource, limit, self.close, lambda: self._runtime.closed, task)
 
@@ -193,8 +198,9 @@ class Hold[L: BaseLease]:
     async def _wait_in_process(self, ticket: Ticket) -> L | None:
         """Wait until the process's limit on waiting acquires lets this acquire join the cluster's queue.
 
-        Return None then, or when the time is up. Meanwhile, the ticket may say to try the acquire without a wait at
-        intervals. If such a try is granted, return the lease.
+        Return None then, or when the time is up. `ticket` is the acquire's position in the process's own queue. While
+        `ticket.polls` is true, also try the acquire at intervals without queueing, and return the lease if it is
+        granted.
         """
         while not ticket.placed and self._left():
             if not ticket.polls:

@@ -62,7 +62,7 @@ class Renewer:
         ]
 
     def _review(self) -> None:
-        """Forget the leases that have ended, and report those that are lost or late."""
+        """Forget the leases that have ended, and emit an event for each lost lease and each overdue renewal."""
         for lease in self._candidates():
             if lease._has_ended():
                 self._leases.remove(lease)
@@ -92,8 +92,9 @@ class Renewer:
 
     async def _renew(self, leases: list[BaseLease]) -> None:
         grants = [lease._grant for lease in leases]
-        # Keep retrying until even the batch's longest-lived lease would be lost. But stop before the lease with the
-        # shortest TTL could be lost, so that a slow batch does not keep that lease from its next renewal.
+        # The renewal is retried until the earlier of two limits. One is when every lease in the batch would be lost.
+        # The other, pace, ends before the lease with the shortest TTL could be lost, so that a slow batch does not keep
+        # that lease from its next renewal.
         pace = min((DUE - MARGIN) * min(grant.ttl for grant in grants), MAX_ATTEMPT)
         timeout = min(max(TICK, *map(_usable, grants)), pace)
         try:

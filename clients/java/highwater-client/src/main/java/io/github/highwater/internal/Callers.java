@@ -11,7 +11,10 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
 
-/** Blocks the application's threads, and wakes them when the client closes. Thread-safe. */
+/**
+ * Blocks the application's threads while they wait for the client's results, and wakes them when
+ * the client closes. Thread-safe.
+ */
 public final class Callers {
   private final Set<Thread> parked = ConcurrentHashMap.newKeySet();
   // The number of acquires in progress and unreleased leases, which closing waits for.

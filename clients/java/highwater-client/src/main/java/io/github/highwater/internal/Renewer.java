@@ -74,9 +74,9 @@ final class Renewer {
 
   private void renew(List<HeldLease> batch) {
     List<Grant> grants = batch.stream().map(HeldLease::grant).toList();
-    // Keep retrying until even the batch's longest-lived lease would be lost. But stop before the
-    // lease with the shortest TTL could be lost, so that a slow batch does not keep that lease from
-    // its next renewal.
+    // The renewal is retried until the earlier of two limits. After usableMs, every lease in the
+    // batch would be lost. paceMs ends before the lease with the shortest TTL could be lost, so
+    // that a slow batch does not keep that lease from its next renewal.
     long shortestTtl = grants.stream().mapToLong(Grant::ttlMs).min().orElseThrow();
     double paceMs = Math.min((Grant.DUE - Grant.MARGIN) * shortestTtl, Call.MAX_ATTEMPT_MS);
     double usableMs = grants.stream().mapToDouble(Grant::usableMs).reduce(TICK_MS, Math::max);

@@ -9,8 +9,8 @@ import org.springframework.transaction.support.AbstractPlatformTransactionManage
 import org.springframework.transaction.support.DefaultTransactionStatus;
 
 /**
- * Presents the thread's tokens in each new transaction of one transaction manager. The manager
- * stays the application's own bean.
+ * Presents the thread's tokens in each new transaction of one transaction manager. It is a
+ * listener, so the application's manager bean does not have to be wrapped or replaced.
  */
 final class FencingListener implements TransactionExecutionListener {
   private final AbstractPlatformTransactionManager manager;
