@@ -32,7 +32,7 @@ type Database interface {
 	Query(ctx context.Context, statement Statement) (string, error)
 }
 
-// attemptTimeout limits one command or request of a path.
+// attemptTimeout limits each command or HTTP request that the user has listed as a way to read or write the resource.
 const attemptTimeout = time.Minute
 
 // userPaths is a Target whose reads and writes use the user's paths. Everything else goes to the guard's Prober.

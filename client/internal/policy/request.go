@@ -35,7 +35,7 @@ type Outcome string
 
 // The outcomes of an unsuccessful attempt. All but Unknown and Queued mean that the attempt changed nothing.
 const (
-	Decided     Outcome = "decided"     // a final refusal, such as lease-held; it is the result of earlier attempts too
+	Decided     Outcome = "decided"     // a final refusal, such as lease-held, which also settles the earlier attempts
 	Rejected    Outcome = "rejected"    // a refusal that a retry would not change, such as a bad request
 	Denied      Outcome = "denied"      // a 403: the API key lacks a permission, so a retry is useless
 	KeyUnknown  Outcome = "key-unknown" // a 401 from one node; another node may know the API key

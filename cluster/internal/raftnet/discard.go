@@ -73,9 +73,9 @@ func (t *Transport) FirstUncommitted() member.Entry {
 	return member.Entry{}
 }
 
-// WouldDiscard reports whether the log ends with requests that this process appended as a leader and did not commit. If
-// it won an election that may follow a restore of storage, it would discard them. Another node with the same log would
-// commit them, because it cannot know that they are uncommitted. Raft must be running.
+// WouldDiscard reports whether the log ends with requests that this process appended as a leader and did not commit. The
+// process would discard them if it won an election whose voters may have been restored from earlier copies. Another
+// node with the same log would commit them, because it cannot know that they are uncommitted. Raft must be running.
 func (t *Transport) WouldDiscard() bool { return len(t.discardable()) > 0 }
 
 // awaitsDiscard reports whether this node leads but has yet to discard the requests that it left uncommitted in an

@@ -77,7 +77,7 @@ func (t *Transport) beginPreVote(req *raft.RequestPreVoteRequest) {
 // this node (see countsWithoutSkip). Raft sees only ordinary pre-votes as granted. Once there is a quorum:
 //
 //   - If the ordinary pre-votes suffice, countPreVote sets the election's timeout. That must happen before Raft learns
-//     of the quorum, because Raft starts the timer before it stores its own term and vote.
+//     of the quorum, because Raft then starts the election's timer at once, before it stores its own term and vote.
 //   - Otherwise, the election needs a node that may have been restored. countPreVote then starts campaignUntrusted,
 //     which skips terms so that it reuses no term that a restore has erased.
 func (t *Transport) countPreVote(req *raft.RequestPreVoteRequest, ordinary bool) {

@@ -22,7 +22,7 @@ type Rule struct {
 	methods  []string       // nil means every method except reads
 	path     []element      // one for each segment
 	resource []element      // the parts of the lease name; nil for an exemption
-	names    *regexp.Regexp // matches the names that resource can produce
+	names    *regexp.Regexp // matches every resource name that the rule's template can produce
 }
 
 // element is one part of a rule's path or resource: literal text, or a variable. A variable matches one path segment
