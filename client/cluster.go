@@ -87,8 +87,9 @@ func (c *Client) ResumeNode(ctx context.Context) (wire.Resumed, error) {
 }
 
 // ResumeNodeDespiteOverflow is ResumeNode, even if [lease.Pause] lists nodes as Overflowed. A paused node refuses
-// requests to start a sequence, and records their names. An overflowed node has refused more than it could record, so
-// the list is incomplete. Call this only after starting every sequence that your applications start themselves.
+// applications' requests to start a sequence, and records the sequences' names. An overflowed node has refused more
+// than it could record, so the list is incomplete. Call this only after you have set a start value for every sequence
+// that your applications start themselves.
 func (c *Client) ResumeNodeDespiteOverflow(ctx context.Context) (wire.Resumed, error) {
 	r := request{method: http.MethodDelete, path: "/v1/node/pause?accept_overflow=true", once: true}
 	return send(ctx, c, r, decode[wire.Resumed])

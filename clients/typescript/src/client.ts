@@ -412,8 +412,9 @@ export class Client {
         // Do not acquire again if maxHoldMs ran out before the callback began: it would run out again.
         const cause = lease.reachedLimit();
         if (cause) throw new Unavailable(`${cause.message} before it could be used`, { cause });
-        // Acquire again if the lease has ended, but not if the guard rejected the token as stale. A guard whose mark is
-        // above the cluster's tokens rejects even a live lease, and would reject the next lease too.
+        // Acquire again if the lease has ended. A StaleToken does not prove that, so only the release decides in that
+        // case. A guard whose mark is above the cluster's tokens rejects even a live lease, and would reject the next
+        // lease too.
         const ended = !lease.held() && !(error instanceof StaleToken);
         if (!await release() || ended) return new Unused(error);
       } else if ((error as Error | undefined)?.name === "AbortError") {

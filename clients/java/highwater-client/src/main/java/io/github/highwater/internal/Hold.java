@@ -235,9 +235,9 @@ final class Hold {
       lease.handOver();
       return true;
     } catch (RuntimeException e) {
-      // Acquire again if the lease has ended, but not if the guard rejected the token as stale. A
-      // guard whose mark is above the cluster's tokens rejects even a live lease, and would reject
-      // the next lease too.
+      // Acquire again if the lease has ended. A stale token does not prove that, so only the
+      // release decides in that case. A guard whose mark is above the cluster's tokens rejects even
+      // a live lease, and would reject the next lease too.
       boolean ended = !lease.isHeld() && !(e instanceof StaleTokenException);
       boolean atLimit = lease.isAtLimit();
       boolean wasLive = lease.discard();
