@@ -12,7 +12,7 @@ import (
 // A rebuilt cluster tells the nodes of the cluster that it replaces to exit. A practice rebuild must not do that to
 // production, but no node can tell it from a real rebuild whose old cluster was only cut off. So the operator names the
 // replaced clusters, with Config.Replaces on every node. That setting is never stored, so that a data directory from a
-// practice rebuild stays harmless wherever it is started.
+// practice rebuild stays harmless if it is started with production's settings.
 
 // loadPredecessors collects the IDs of the clusters that this cluster replaces. It fails if Config.Replaces names the
 // node's own cluster.

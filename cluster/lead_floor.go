@@ -21,8 +21,8 @@ const protectInterval = 5 * time.Second
 
 // protectTokens runs before a new leader serves, if the nodes' storage may have been rolled back. It advances the floor
 // to the automatic floor, so that no lost token is issued again. If the nodes' clocks rule out that advance, or leave
-// it uncertain that the new floor is high enough, it stores the reason as a warning. It returns false if the proposer,
-// which writes the leader's log entries, must stop.
+// it uncertain that the new floor is high enough, it logs the reason, and from fsm.LevelRollback on also stores it. It
+// returns false if the proposer, which writes the leader's log entries, must stop.
 func (p *proposer) protectTokens() bool {
 	n := p.node
 	done := p.watchStall()

@@ -80,8 +80,8 @@ type NodeStatus struct {
 	FilesDisappeared bool
 	// LeaderPriority is the member's Config.LeaderPriority, or 0 if it has not responded.
 	LeaderPriority int
-	// HandoverWithheld says why the leader does not transfer leadership to this member, although the member has a
-	// higher LeaderPriority.
+	// HandoverWithheld says why the leader does not transfer leadership to this member, although the leader
+	// priorities call for that: the member has a higher LeaderPriority, or the leader has a priority and a slow disk.
 	HandoverWithheld string
 	// HandoverWithheldUntil is when the reason in HandoverWithheld stops delaying the transfer, by the leader's clock.
 	// It is zero if no end is known.

@@ -89,7 +89,8 @@ func (c clocks) protect(info fsm.Info) (advance bool, doubt string) {
 func followsClock(info fsm.Info) bool { return info.Floor >= peer.EarliestFloor }
 
 // unprotected returns why tokens could repeat if the nodes' storage were rolled back, or may already have repeated
-// after such a rollback. It returns "" if tokens are safe. It does no I/O.
+// after such a rollback. It returns "" if there is nothing to warn about, which includes small tokens on a node with
+// Config.Disposable. It does no I/O.
 func (n *viewLayer) unprotected() string {
 	info, voters := n.machine.Info(), n.members().Voters()
 	switch {

@@ -85,9 +85,9 @@ func (s *State) execute(c Command) Result {
 	// Do not store the result under the idempotency key in two cases:
 	//
 	//   - The result is a temporary error, which a retry might not get.
-	//   - The caller is at its limit of idempotency keys (full), and a retry can safely run the command again. That
-	//     holds for a failed command, and for a batch. A batch has only renewals and releases here, because a caller at
-	//     the limit may only renew or remove state.
+	//   - The caller has no room for another idempotency key (full), and a retry can safely run the command again. That
+	//     holds for a failed command, and for a batch. A batch has only renewals and releases here, because a caller
+	//     without room may only renew or remove state.
 	if !isFinal(r) || full != nil && (r.Err != nil || r.Batch != nil) {
 		return r
 	}

@@ -87,8 +87,8 @@ func (w *Writer) Write(lines []byte) (int, error) {
 }
 
 // WriteAndWait buffers lines and waits until they are written, for at most a second. After such a timeout, later calls
-// return without waiting, until the destination has recovered. A call that waits drops no lines, even if the buffer
-// then exceeds [Limit].
+// return without waiting, until the destination has recovered. A call that waits may take the buffer beyond [Limit].
+// Its lines can still be dropped, if a later call finds the buffer too full.
 func (w *Writer) WriteAndWait(lines []byte) {
 	if len(lines) == 0 {
 		return
