@@ -5,8 +5,8 @@ import "time"
 // reviewLastStop runs at the start. It decides whether the service may still be running an earlier proxy's requests
 // that the state directory does not list as in flight. If so, it delays tokens for Config.Quarantine:
 //
-//   - If the rules have changed, all tokens wait. Under the old rules, a running request may have needed no token, or
-//     the token of another resource.
+//   - If the rules have changed after a crash, or while requests were unfinished, all tokens wait. Under the old rules,
+//     a running request may have needed no token, or the token of another resource.
 //   - If the state directory is new or may be outdated, tokens above the mark wait, but only with Config.Authority.
 //     Without an authority, waiting would not help: the marks may be lost too, so stale tokens would pass anyway.
 func (p *Proxy) reviewLastStop() {

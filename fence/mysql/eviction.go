@@ -62,8 +62,8 @@ func evict(ctx context.Context, conn *sql.Conn, resource string, to lease.Token)
 }
 
 // claimedResources returns one resource for each open transaction that has presented tokens: the resource with its
-// lowest token. That is enough to evict every session below a given token, because a session with any such token also
-// has it on that resource.
+// lowest token. That is enough to evict every session below a given token, because a session has a token below that
+// limit only if its lowest token is below it.
 func claimedResources(ctx context.Context, conn *sql.Conn) (all []string, err error) {
 	open, err := openClaims(ctx, conn)
 	if err != nil {
