@@ -148,7 +148,7 @@ func (s *State) markFreed(name string) {
 	if awaited {
 		s.freedSlots.Set(at)
 	}
-	if _, indexedByRequest := s.queueLengths.Get(name); indexedByRequest || awaited {
+	if _, queued := s.queueLengths.Get(name); queued || awaited {
 		s.entry.freed = append(s.entry.freed, name)
 	}
 }
