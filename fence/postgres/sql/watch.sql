@@ -28,17 +28,22 @@ BEGIN
       v_scope := left(v_name, length(v_scope) + 1);
     END IF;
   END LOOP;
-  SELECT p.relname, t.oid IS NULL AS gone INTO r FROM fence.protected p, LATERAL (SELECT /* successor.sql */ OFFSET 0) t (oid)
-   WHERE p.rel = p.root AND /* prefix.sql */ IN ('', v_prefix) AND /* alarm.sql */ LIMIT 1;
-  IF r.gone THEN
-    PERFORM fence._raise('TF005', format('fence refused: the guarded table %s is gone; if it was dropped on purpose, '
-        'run highwater fence uninstall --table %1$s', r.relname),
-      'If it was renamed and rebuilt, first run highwater fence install under its new name.', p_resource, p_token,
-      tab => r.relname);
-  ELSIF FOUND THEN
-    PERFORM fence._raise('TF005', format('fence refused: the guarded table %s has lost its triggers; '
-        'run highwater fence install again with --table %1$s', r.relname),
-      'highwater fence status shows the whole command.', p_resource, p_token, tab => r.relname);
+  -- Each new connection would pay for planning the long query below, so a short query first looks for missing triggers.
+  PERFORM FROM fence.protected p, LATERAL (SELECT /* successor.sql */ OFFSET 0) t (oid)
+   WHERE p.rel = p.root AND /* prefix.sql */ IN ('', v_prefix) AND p.mode = 'enforce' AND /* unguarded.sql */ LIMIT 1;
+  IF FOUND THEN
+    SELECT p.relname, t.oid IS NULL AS gone INTO r FROM fence.protected p, LATERAL (SELECT /* successor.sql */ OFFSET 0) t (oid)
+     WHERE p.rel = p.root AND /* prefix.sql */ IN ('', v_prefix) AND /* alarm.sql */ LIMIT 1;
+    IF r.gone THEN
+      PERFORM fence._raise('TF005', format('fence refused: the guarded table %s is gone; if it was dropped on purpose, '
+          'run highwater fence uninstall --table %1$s', r.relname),
+        'If it was renamed and rebuilt, first run highwater fence install under its new name.', p_resource, p_token,
+        tab => r.relname);
+    ELSIF FOUND THEN
+      PERFORM fence._raise('TF005', format('fence refused: the guarded table %s has lost its triggers; '
+          'run highwater fence install again with --table %1$s', r.relname),
+        'highwater fence status shows the whole command.', p_resource, p_token, tab => r.relname);
+    END IF;
   END IF;
   v_passed := nullif(current_setting('fence.checked', true), '');
   IF starts_with(v_passed[1], p_period) IS NOT TRUE THEN v_passed := '{}'; END IF;
