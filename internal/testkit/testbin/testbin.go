@@ -156,7 +156,9 @@ func locked(name string, update func(path string) error) (string, error) {
 }
 
 func build(source, path, ldflags string) error {
-	_, err := run("go", "build", "-C", source, "-buildvcs=false", "-ldflags=-w "+ldflags, "-o", path, "./cmd/highwater")
+	// Go compiles the main package again for each text of -ldflags, so this spells it as scripts/test-stages does.
+	ldflags = strings.TrimSpace("-ldflags=-w " + ldflags)
+	_, err := run("go", "build", "-C", source, "-buildvcs=false", ldflags, "-o", path, "./cmd/highwater")
 	return err
 }
 
