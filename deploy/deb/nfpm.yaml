@@ -16,8 +16,8 @@ contents:
   - {src: highwater, dst: /usr/bin/highwater}
   - {src: deb/highwater.service, dst: /usr/lib/systemd/system/highwater.service}
   - {src: deb/highwater-proxy.service, dst: /usr/lib/systemd/system/highwater-proxy.service}
-  # Never change highwater.env, not even a comment. Every node has its own version, so dpkg would ask which to keep, and
-  # an unattended upgrade would fail at that question.
+  # Never change these two files, not even a comment. Where an operator has edited one, as on every node, dpkg would ask
+  # which version to keep, and an unattended upgrade would fail at that question.
   - {src: deb/highwater.env, dst: /etc/highwater/highwater.env, type: config|noreplace, file_info: {mode: 0600}}
   - {src: deb/logrotate, dst: /etc/logrotate.d/highwater, type: config|noreplace}
   - {src: completion/highwater.bash, dst: /usr/share/bash-completion/completions/highwater}

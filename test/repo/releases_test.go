@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -102,5 +103,22 @@ func TestStartNextVersionMarksTheReleaseAndRaisesTheVersion(t *testing.T) {
 	}
 	if left := sh("git grep -E '(highwater:|tag=)" + version.Number + "' -- '*.md' || true"); left != "" {
 		t.Errorf("these pages name the released image:\n%s", left)
+	}
+}
+
+// If an operator and the package have both changed a configuration file, dpkg asks which to keep. An unattended upgrade
+// fails at that question.
+func TestPackageKeepsTheConfigurationFilesOfTheLatestRelease(t *testing.T) {
+	testkit.SkipIfShort(t, "requires the git history")
+	files := regexp.MustCompile(`src: (\S+),.*type: config`).FindAllStringSubmatch(testkit.Read(t, "deploy/deb/nfpm.yaml"), -1)
+	if len(files) == 0 {
+		t.Fatal("nfpm.yaml lists no configuration file, want at least highwater.env")
+	}
+	for _, file := range files {
+		path := "deploy/" + file[1]
+		diff := exec.Command("git", "-C", testkit.Path("."), "diff", "--diff-filter=M", testbin.Latest(), "--", path)
+		if changes := testkit.Run(t, diff); changes != "" {
+			t.Errorf("%s has changed since the latest release, want it unchanged, including its comments:\n%s", path, changes)
+		}
 	}
 }
