@@ -69,6 +69,7 @@ func newCluster(t *testing.T, o options) *cluster {
 	t.Cleanup(func() {
 		if t.Failed() {
 			c.try(t, "set +e; kubectl get nodes,pods,jobs,pvc -A -o wide; helm history highwater; kubectl events --types=Warning | tail")
+			c.try(t, "kubectl get pods -o name | xargs -r -n 1 kubectl logs --prefix --tail=200")
 		}
 	})
 	return c
